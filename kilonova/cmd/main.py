@@ -1,7 +1,7 @@
 """Entry point of the `kilonova` command: parses the command line and runs a subcommand.
 
 Only the chosen subcommand's module is imported, so that help is fast. That module has `configure(parser)` and
-`run(arguments) -> exit code`. A KilonovaError is printed as one sentence to standard error, with exit code 1. Invalid
+`run(arguments) -> exit code`. A KilonovaError or ConfigError is printed to standard error, with exit code 1. Invalid
 options give exit code 2.
 """
 
@@ -16,6 +16,7 @@ from types import ModuleType
 from typing import NamedTuple, NoReturn
 
 from kilonova import __version__
+from kilonova.conf.errors import ConfigError
 from kilonova.core import stack_dump
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_printable
@@ -61,6 +62,7 @@ GROUPS = (
     }),
     CommandGroup("operate", "Operate a deployment", {
         "bootstrap": "create the service users, roles and endpoints in Keystone",
+        "config": "show which options of a nova.conf are applied, and which not",
         "doctor": "check a deployment, and name the settings that are wrong",
         "db": "create or upgrade database tables; archive deleted servers",
         "cell": "register cells, and add new hosts to them",
@@ -101,12 +103,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     module = import_command(parsed.command)
     try:
         return int(module.run(parsed))
-    except KilonovaError as error:
-        print(f"kilonova: {to_printable(error.text, keep_lines=True)}", file=sys.stderr)
+    except (KilonovaError, ConfigError) as error:
+        _print_error(error, parsed)
         return 1
     except BrokenPipeError:  # standard output was closed, for example by `head`
         sys.stderr.close()
         return 1
+
+
+def _print_error(error: KilonovaError | ConfigError, parsed: argparse.Namespace) -> None:
+    """Print an error, with the file and the line of the configuration option that it names."""
+    from kilonova.cmd.support.config_options import list_files
+
+    text = str(error)
+    if hasattr(parsed, "config_file") and list_files(parsed):
+        from kilonova.conf.config_files import add_location
+
+        text = add_location(text, list_files(parsed))
+    print(f"kilonova: {to_printable(text, keep_lines=True)}", file=sys.stderr)
 
 
 def script() -> NoReturn:

@@ -18,9 +18,17 @@ SQLITE_SYNCHRONOUS = cfg.StrOpt(
     " `normal` may lose the most recent commits.",
 )
 
+IGNORED_OPTIONS = cfg.ListOpt(
+    "ignored_options",
+    default=[],
+    help="Unsupported or unknown options that you knowingly leave in the files, each as group.name, such as"
+    " libvirt.images_type. They still have no effect, but neither stop a process nor cause a warning. Not in Nova.",
+)
+
 OPTS = (
     STATE_PATH,
     SQLITE_SYNCHRONOUS,
+    IGNORED_OPTIONS,
     cfg.HostDomainOpt(
         "host",
         sample_default="<this host's name>",
@@ -28,8 +36,8 @@ OPTS = (
     ),
     cfg.StrOpt(
         "compute_driver",
-        help="Hypervisor driver of agents: the name of an installed one, or package.module:factory. Unset, hypervisors"
-        " are simulated.",
+        help="Hypervisor driver of agents: the name of an installed one, or package.module:factory. Unset, or with"
+        " Nova's fake.FakeDriver, hypervisors are simulated.",
     ),
     cfg.StrOpt("my_ip", help="Address of this host on the management network."),
     cfg.StrOpt(

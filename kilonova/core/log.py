@@ -12,16 +12,22 @@ import os
 import sys
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from oslo_context import context as oslo
 
+from kilonova.core import log_config, stack_dump
 from kilonova.core.errors import Invalid
+from kilonova.core.escaping import PrintableLogRecord
 from kilonova.core.log_file import DeferredHandler, LogFile
+
+LOG = logging.getLogger(__name__)
 
 _thread = threading.local()
 _process_service = "kilonova"
+_copies: dict[int, list[logging.LogRecord]] = {}
 _MAX_LENGTH: Final = 300  # characters
 
 
@@ -89,21 +95,69 @@ def register(conf: Any) -> None:
     oslo_log.register_options(conf)
 
 
+@contextmanager
+def copy_records(records: list[logging.LogRecord]) -> Iterator[None]:
+    """Append the records that are logged within the block to a list, whichever handlers `setup` installs."""
+    logging.setLogRecordFactory(_create_record)
+    _copies[id(records)] = records
+    try:
+        yield
+    finally:
+        del _copies[id(records)]
+
+
+def _create_record(name: str | None, *arguments: Any, **options: Any) -> logging.LogRecord:
+    """Create a record whose message is escaped to one line. A stack dump keeps its lines: it has no text of users."""
+    kind = logging.LogRecord if name == stack_dump.__name__ else PrintableLogRecord
+    record = kind(name, *arguments, **options)  # type: ignore[arg-type]  # makeLogRecord passes None
+    if _copies and (record.levelno or 0) >= logging.INFO:
+        for records in list(_copies.values()):
+            records.append(record)
+    return record
+
+
 def setup(conf: Any, service: str) -> None:
     """Configure logging from oslo.log's options in `conf`, replacing any earlier configuration.
 
-    Raises LogFileUnusable if the log file cannot be opened.
+    Raises LogFileUnusable if the log file cannot be opened, and LoggingConfigInvalid.
     """
     global _process_service
     _process_service = service
-    root = logging.getLogger()
+    logging.setLogRecordFactory(_create_record)
+    log_config.check_levels(conf.default_log_levels)
+    if lacks_journal := conf.use_journal and not conf.log_config_append and not log_config.has_journal():
+        conf.set_override("use_journal", False)
     if _needs_oslo_log(conf):
-        from oslo_log import log as oslo_log
+        _set_up_oslo_log(conf, service)
+    else:
+        _set_up_handlers(conf, service)
+    if lacks_journal:
+        LOG.warning(
+            "[DEFAULT] use_journal needs the Python package systemd-python, so the log goes to %s.",
+            _get_log_path(conf, service) or "the process's output, which systemd sends to the journal",
+        )
 
-        oslo_log.setup(conf, service)
-        for handler in root.handlers:
-            _suppress_errors(handler)
-        return
+
+def _set_up_oslo_log(conf: Any, service: str) -> None:
+    from oslo_log import log as oslo_log
+
+    logging.logProcesses = logging.logThreads = True  # these formats may need them
+    if conf.log_config_append:
+        log_config.apply_file(conf, service)
+    else:
+        try:
+            oslo_log.setup(conf, service)
+        except OSError as error:
+            path = error.filename or _get_log_path(conf, service) or "of syslog"
+            raise LogFileUnusable(path=path, reason=(error.strerror or str(error)).lower()) from error
+        except (TypeError, ValueError, RuntimeError) as error:
+            raise log_config.LoggingConfigInvalid(where="The logging options", reason=error) from error
+    for handler in {*logging.getLogger().handlers, *logging.getLogger("kilonova").handlers}:
+        _suppress_errors(handler)
+
+
+def _set_up_handlers(conf: Any, service: str) -> None:
+    root = logging.getLogger()
     handlers: list[logging.Handler] = []
     path = _get_log_path(conf, service)
     if path is not None:
@@ -121,7 +175,7 @@ def setup(conf: Any, service: str) -> None:
     root.setLevel(logging.DEBUG if conf.debug else logging.INFO)
     for pair in conf.default_log_levels:
         name, _, level = pair.partition("=")
-        logging.getLogger(name).setLevel(level.strip().upper())
+        logging.getLogger(name).setLevel(int(level) if level.strip().isdecimal() else level.strip().upper())
     logging.captureWarnings(True)
     # our format has no caller, thread or process, so logging need not look them up (logging HOWTO, Optimization)
     logging._srcfile = None

@@ -20,9 +20,11 @@ from typing import Any
 
 from oslo_policy import _checks, policy
 
+from kilonova.conf.errors import ConfigError
 from kilonova.core import clock, json
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden
+from kilonova.http import policy_files
 
 LOG = logging.getLogger(__name__)
 
@@ -82,8 +84,9 @@ class Policy:
 
     conf: provides `[oslo_policy]`.
     policy_file: overrides the option of that name.
-    administrators: the rule that defines administrators. Raises ValueError if a policy file cannot be read at startup.
-        If a file becomes invalid later, the old rules stay in force.
+    administrators: the rule that defines administrators.
+
+    Raises ConfigError if a policy file is missing or malformed. If that happens later, the old rules stay in force.
     """
 
     def __init__(
@@ -103,6 +106,8 @@ class Policy:
         self._lock = threading.Lock()
         self._compiled: dict[str, Compiled] = {}
         self._seen: Any = None
+        self._checked_files: tuple[policy_files.Version, ...] = ()
+        self._last_error = ""
         self._next_check = 0.0
         self._load()
 
@@ -136,12 +141,28 @@ class Policy:
         try:
             self._next_check = clock.monotonic() + RELOAD_SECONDS
             self._load()
+            self._last_error = ""
+        except ConfigError as error:
+            if self._last_error != str(error):
+                self._last_error = str(error)
+                LOG.error("The policy files could not be read; the rules stay as they were: %s", error)
         except Exception:
             LOG.exception("The policy files could not be read; the rules stay as they were")
         finally:
             self._lock.release()
 
+    def _check_files(self) -> None:
+        files = policy_files.list_files(self.enforcer.conf, self.enforcer.policy_file)
+        if files != self._checked_files:
+            own = set(self.enforcer.registered_rules)
+            others = {name for rule in load_compute_rules() for name in (rule.name, *(rule.deprecated or ())[:1])}
+            kinds = {*_CREDENTIALS, *filter(None, _checks.registered_checks), *_checks.get_extensions()}
+            kinds |= {"roles", "service_roles", "system", "True", "False", "None"}
+            policy_files.check(files, own, own | others, kinds)
+            self._checked_files = files
+
     def _load(self) -> None:
+        self._check_files()
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             self.enforcer.load_rules()

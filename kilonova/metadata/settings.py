@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
-from kilonova.core import json
+from kilonova.core import text_files
 from kilonova.metadata import dynamic_vendor_data
 from kilonova.metadata.dynamic_vendor_data import VendorServices
 
@@ -55,9 +54,9 @@ def _load_static_vendor_data(path: str | None) -> dict[str, Any]:
     if not path:
         return {}
     try:
-        document = json.loads(Path(path).read_bytes())
-    except (OSError, ValueError) as error:
-        raise ConfigError(f"[api] vendordata_jsonfile_path {path} cannot be read: {error}") from None
+        document = text_files.read_json(path)
+    except text_files.FileInvalid as error:
+        raise ConfigError(f"[api] vendordata_jsonfile_path cannot be read: {error}.") from None
     if not isinstance(document, dict):
         raise ConfigError(f"[api] vendordata_jsonfile_path {path} has no JSON object.")
     return document

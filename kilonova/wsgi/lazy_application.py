@@ -17,7 +17,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.conf.load import ConfigError, load, warn_ignored_options
+from kilonova.conf.config_files import add_location
+from kilonova.conf.load import ConfigError, load
+from kilonova.conf.review import review
 from kilonova.core import errors, log
 from kilonova.http.database_unavailable import RETRY_AFTER
 from kilonova.sql.connectivity import format_error
@@ -67,14 +69,19 @@ class LazyApplication:
             return self._built[1]
 
     def _load_app(self) -> WsgiApp:
-        files = [Path(name) for name in os.environ.get(VARIABLE, DEFAULT_FILE).split(os.pathsep) if name]
-        conf = load(files, application=self._application, warn=False)
+        conf = load(_list_files(), application=self._application, warn=False)
+        findings = review(conf, (self._name,))
+        findings.require_usable()
         log.setup(conf, f"kilonova-{self._name}")
         logging.logProcesses = logging.logThreads = True  # log formats of the WSGI server may need them
-        warn_ignored_options(files, application=self._application)
+        findings.log()
         app = self._build(conf)
         LOG.info("Process %s serves %s", os.getpid(), self._name)
         return app
+
+
+def _list_files() -> list[Path]:
+    return [Path(name) for name in os.environ.get(VARIABLE, DEFAULT_FILE).split(os.pathsep) if name]
 
 
 def _respond_unavailable(name: str, error: Exception, start_response: Callable[..., Any]) -> Iterable[bytes]:
@@ -83,7 +90,7 @@ def _respond_unavailable(name: str, error: Exception, start_response: Callable[.
     The response omits the reason, because it may contain database addresses.
     """
     if isinstance(error, ConfigError | errors.KilonovaError):
-        LOG.error("%s cannot serve: %s", name, error)
+        LOG.error("%s cannot serve: %s", name, add_location(str(error), _list_files()))
     elif to_try_again(error):
         LOG.error("%s cannot serve for now: %s", name, format_error(error))
     else:

@@ -11,6 +11,7 @@ import pytest
 from oslo_config import cfg
 
 from kilonova.conf import load
+from kilonova.conf.nova_options import GENERATED
 from kilonova.http.policy import Rule, load_compute_rules
 
 HERE = Path(__file__).parent
@@ -56,8 +57,7 @@ def test_the_list_of_other_defaults_has_no_entry_that_is_the_same() -> None:
 
 
 def test_every_option_of_the_release_is_known() -> None:
-    known = json.loads(Path(load.__file__).with_name("known_options.json").read_text())
-    assert {(group, name) for group, names in known.items() for name in names} == set(contract())
+    assert {f"{group}.{name}" for group, name in contract()} <= GENERATED.keys()
 
 
 def test_the_policy_rules_are_the_releases() -> None:

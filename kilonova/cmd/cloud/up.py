@@ -8,7 +8,9 @@ from __future__ import annotations
 import argparse
 import errno
 import gc
+import logging
 import os
+import re
 import resource
 import shlex
 import signal
@@ -39,7 +41,7 @@ from kilonova.conf.all_in_one import (
     SIMULATED,
     AllInOneSettings,
 )
-from kilonova.core import clock, errors
+from kilonova.core import clock, errors, log
 from kilonova.core.concurrency import run_token, threads
 from kilonova.http.server.sockets import get_systemd_port
 
@@ -187,12 +189,13 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
 def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
-    with _translate_start_errors(settings):
+    notices: list[logging.LogRecord] = []
+    with _translate_start_errors(settings), log.copy_records(notices):
         cloud = threads.guard_start_up(lambda: _build(settings))
     if cloud.only_files:
         run_token.enable()
     try:
-        with _translate_start_errors(settings):
+        with _translate_start_errors(settings), log.copy_records(notices):
             threads.guard_start_up(cloud.start)
             _tune_garbage_collection()
             authority = settings.certificate.authority if settings.certificate else None
@@ -202,7 +205,7 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
                 process["config_options"] = options
             directory.write("process.json", process)
         lines = build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
-        print(*lines, *_list_option_warnings(settings), sep="\n", flush=True)
+        print(*lines[:-1], *_format_notices(notices), lines[-1], sep="\n", flush=True)
         become_ready()
         stopped.wait()
     finally:
@@ -212,16 +215,19 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
     return 0
 
 
-def _list_option_warnings(settings: AllInOneSettings) -> list[str]:
-    """Return a warning for each configured option that has no effect.
+def _format_notices(records: list[logging.LogRecord]) -> list[str]:
+    lines = (
+        f"{'Warning' if record.levelno >= logging.WARNING else 'Note'}: {record.getMessage()}"
+        for record in filter(_is_about_files, records)
+    )
+    return list(dict.fromkeys(lines))
 
-    The warnings are also logged, but users may not read the log.
-    """
-    if not settings.config_files:
-        return []
-    from kilonova.conf.load import COMPUTE, describe_ignored_options
 
-    return [f"Warning: {line}" for line in describe_ignored_options(map(str, settings.config_files), COMPUTE)]
+def _is_about_files(record: logging.LogRecord) -> bool:
+    """Return whether a log record is about the user's files. These are also printed, as users may not read the log."""
+    if record.name in ("kilonova.conf.review", "kilonova.core.log", "kilonova.http.policy_files"):
+        return True
+    return record.levelno >= logging.WARNING and re.search(r"\[\w+\] \w", record.getMessage()) is not None
 
 
 @contextmanager

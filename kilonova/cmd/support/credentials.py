@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import state_dir
-from kilonova.core import errors
+from kilonova.core import errors, text_files
 
 if TYPE_CHECKING:
     from kilonova.http.transport import SocketTransport
@@ -106,15 +106,28 @@ def _load_client_config() -> Any:
     try:
         return loader.OpenStackConfig(secure_files=secure_files)
     except (yaml.YAMLError, UnicodeError) as error:
-        # The parser's own message can quote a line with a password.
-        path = getattr(getattr(error, "problem_mark", None), "name", path)
-        raise CloudFileUnusable(path=path, reason="it is not valid YAML") from error
+        named_file = getattr(getattr(error, "problem_mark", None), "name", path)
+        _check_syntax([named_file, *secure_files])
+        raise CloudFileUnusable(path=named_file, reason="it is not valid YAML") from error
     except (OSError, ValueError, ConfigException) as error:
+        _check_syntax([path, *secure_files])
         raise CloudFileUnusable(path="The client configuration", reason=str(error).rstrip(".")) from error
     except (AttributeError, TypeError) as error:
         raise CloudFileUnusable(path=path, reason="it has no valid `clouds` section") from error
     finally:
         log.removeFilter(_refuse_skipped_file)
+
+
+def _check_syntax(paths: list[str]) -> None:
+    """Raise CloudFileUnusable, with the line, for the first existing file with a syntax error.
+
+    The message of the parser in openstacksdk is not used, because it can quote a line with a password.
+    """
+    for path in filter(os.path.exists, paths):
+        try:
+            (text_files.read_json if path.endswith(".json") else text_files.read_yaml)(path)
+        except text_files.FileInvalid as error:
+            raise CloudFileUnusable(path=error.location, reason=error.cause) from None
 
 
 def _refuse_skipped_file(record: logging.LogRecord) -> bool:
@@ -123,6 +136,7 @@ def _refuse_skipped_file(record: logging.LogRecord) -> bool:
     Newer releases of openstacksdk log an invalid file instead of raising an error.
     """
     if str(record.msg).startswith("Skipping config file") and isinstance(record.args, tuple):
+        _check_syntax([str(record.args[0])])
         raise CloudFileUnusable(path=str(record.args[0]), reason="it is not valid YAML")
     return True
 

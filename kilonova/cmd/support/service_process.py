@@ -59,7 +59,8 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
     build: assembles the service from the loaded configuration.
     reloads: SIGHUP makes the service reload its data instead of ending the process.
     """
-    from kilonova.conf.load import ConfigError, load, warn_ignored_options
+    from kilonova.conf.load import ConfigError, load
+    from kilonova.conf.review import review
     from kilonova.core import log
     from kilonova.http.server.sockets import get_systemd_port
 
@@ -68,10 +69,12 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
     application = "placement" if name == "placement" else "compute"
     try:
         conf = load(arguments.config_file, application=application, warn=False)
+        findings = review(conf, (name,))
+        findings.require_usable()
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
     log.setup(conf, f"kilonova-{name}")
-    warn_ignored_options(arguments.config_file, application=application)
+    findings.log()
     stopped = SignalEvent()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stopped.set())

@@ -23,7 +23,7 @@ def run_checks(report: Report, conf: Any, placement: Any, boot: boot_test.BootOp
     """
     controller = not _is_agent_config(conf)
     with ExitStack() as closing:
-        options.check_files(report, conf)
+        options.check_files(report, conf, is_agent=not controller)
         if controller:
             options.check_secrets(report, conf)
         region = cells.check(report, closing, conf) if controller else None

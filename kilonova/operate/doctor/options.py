@@ -5,16 +5,19 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.compute.servers.password_encryption import PasswordCipher
-from kilonova.conf import load
+from kilonova.conf.review import review
+from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.operate.doctor.report import CheckWarning, Report
 
 
-def check_files(report: Report, conf: Any) -> None:
-    """Warn about options in the configuration files that have no effect."""
+def check_files(report: Report, conf: Any, *, is_agent: bool) -> None:
+    """Report the unsupported and unknown options in the files of an agent or of a controller."""
 
     def probe() -> str:
-        if lines := load.describe_ignored_options(conf.config_file, load.COMPUTE):
-            raise CheckWarning(" ".join(lines))
+        findings = review(conf, ("agent",) if is_agent else [name for name in PROCESSES if name != "agent"])
+        findings.require_usable()
+        if findings.warnings:
+            raise CheckWarning(" ".join(findings.warnings))
         return ", ".join(conf.config_file)
 
     report.check("configuration", "Correct or remove these options", probe)

@@ -13,7 +13,9 @@ from functools import partial
 from typing import Any
 
 from kilonova.conf.all_in_one import AllInOneSettings
-from kilonova.conf.load import ConfigError, load, warn_ignored_options
+from kilonova.conf.load import ConfigError, load
+from kilonova.conf.review import review
+from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core import log
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.server.server import HttpServer
@@ -41,6 +43,8 @@ _PREFIXES = ("", f"{PREFIX}/{{cloud}}")
 def all_in_one(settings: AllInOneSettings) -> Cloud:
     """Assemble the `kilonova up` process without starting it. Raises ConfigError for an invalid configuration."""
     conf = _load_conf(settings)
+    findings = review(conf, PROCESSES, driver="libvirt.LibvirtDriver" if settings.use_qemu else None)
+    findings.require_usable()
     limits = load_server_settings(conf)
     # A tenth of the connections of one address, so that a client with many waiting requests can still send others.
     waits = TaskWaits(min(limits.connections, limits.connections_per_address) // 10)
@@ -50,7 +54,7 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
     def checked() -> None:
         settings.checked()
         log.setup(conf, "kilonova")
-        warn_ignored_options(settings.config_files)
+        findings.log()
 
     lab_clouds = LabClouds(settings, shared)
     main = ReplaceableCloud(settings, shared, clouds=lab_clouds, checked=checked)

@@ -217,7 +217,7 @@ def test_a_cloud_is_found_where_the_openstack_command_finds_it(identity: str, ru
     [
         (None, "no cloud mine in any clouds.yaml"),
         ("clouds: {other: {}}", "no cloud mine in /.*/clouds.yaml"),
-        ("[", "clouds.yaml cannot be used: it is not valid YAML"),
+        ("[", "clouds.yaml:1 cannot be used: this is not valid YAML"),
         ("clouds: [mine]", "/clouds.yaml.*clouds"),
         ("clouds: {mine: {profile: vendor}}", "cannot be used: .*auth_url"),
         ("clouds: {mine: 3}", "/clouds.yaml cannot be used: its entry mine is not a mapping"),

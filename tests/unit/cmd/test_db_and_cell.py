@@ -416,7 +416,7 @@ def test_a_wait_is_a_number_of_seconds(site: Site, value: str) -> None:
 def test_a_configuration_that_cannot_be_read_is_one_sentence(site: Site) -> None:
     site.conf.write_text("nonsense")
     site.run("db", "sync", code=1)
-    assert site.err.startswith("kilonova: The configuration cannot be read")
+    assert site.err.startswith(f"kilonova: {site.conf}:1: an option needs a line with its group")
     assert site.err.count("\n") == 1
 
 

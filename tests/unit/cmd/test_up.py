@@ -198,8 +198,7 @@ def test_wrong_usage_makes_nothing(kilonova: Run, tmp_path: Path, arguments: tup
     assert not (tmp_path / "data").exists()
 
 
-def test_ignored_options_are_printed_and_the_restart_hint_has_the_configuration(kilonova, tmp_path):
-    (file := tmp_path / "my.conf").write_text("[quota]\ncoers = 1\n")
-    started = kilonova("up", "--detach", "--port", "0", "--config-file", str(file))
-    assert "Warning: Option coers in [quota] is unknown" in started.stdout
+def test_the_restart_hint_has_the_configuration(kilonova, tmp_path):
+    (file := tmp_path / "my.conf").write_text("[quota]\ncores = 1\n")
+    kilonova("up", "--detach", "--port", "0", "--config-file", str(file))
     assert f"To start it again: kilonova up --config-file {file}\n" in kilonova("down").stdout

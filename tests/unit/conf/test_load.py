@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import json
-import logging
 import socket
 from pathlib import Path
-from typing import Any
 
 import pytest
 from oslo_config import cfg
 
-from kilonova.conf import load as module
 from kilonova.conf.load import APPLICATIONS, COMPUTE, ConfigError, load
+from kilonova.conf.nova_options import GENERATED
 
 
 def conf_file(tmp_path: Path, text: str, name: str = "kilonova.conf") -> Path:
@@ -50,10 +47,10 @@ def test_placement_has_its_own_meaning_of_the_group_placement() -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("[quota]\ninstances = ten\n", r"\[quota\] instances cannot be used: .*in .*kilonova.conf.* 'ten'"),
+        ("[quota]\ninstances = ten\n", r"kilonova.conf:2: \[quota\] instances cannot be used: 'ten' is not a whole"),
         ("[quota]\ninstances = -2\n", r"\[quota\] instances cannot be used: .*-1"),
         ("[api]\nenable_instance_password = perhaps\n", r"\[api\] enable_instance_password"),
-        ("quota\n", "cannot be read: .*kilonova.conf:1"),
+        ("quota\n", "kilonova.conf:1: an option needs a line with its group"),
     ],
 )
 def test_a_bad_value_is_refused_at_once_in_one_sentence(tmp_path: Path, text: str, words: str) -> None:
@@ -72,34 +69,32 @@ def test_a_missing_file_and_a_bad_override_are_refused(tmp_path: Path) -> None:
         load(overrides={"nothing": 1})
 
 
-NOVA_CONF = """
-[DEFAULT]
-debug = true
-force_raw_images = false
-reprot_interval = 5
-[libvirt]
-virt_type = kvm
-[quota]
-key-pairs = 5
-[neutron]
-auth_type = password
-username = nova
-service-type = network
-[placement]
-randomize_allocation_candidates = true
-[keystone_authtoken]
-auth_url = http://x
-[oslo_messaging_rabbit]
-rabbit_ha_queues = true
-[oslo_messaging_notifications]
-driver = messagingv2
-[placement_database]
-sync_on_startup = true
-[workarounds]
-disable_group_policy_check_upcall = true
-[wonderland]
-alice = 1
-"""
+@pytest.mark.parametrize("path", ["/a/$x", "/a/${x}/$$", "/a/\\$x"])
+def test_an_override_is_taken_literally(path):
+    conf = load(overrides={"state_path": path})
+    assert (conf.state_path, conf.instances_path) == (path, f"{path}/instances")
+
+
+@pytest.mark.parametrize("name", ["fake.FakeDriver", "fake.FakeDriverWithoutFakeNodes"])
+def test_novas_fake_driver_is_the_simulated_one(tmp_path, name):
+    assert load([conf_file(tmp_path, f"[DEFAULT]\ncompute_driver = {name}\n")]).compute_driver == "simulated"
+
+
+@pytest.mark.parametrize("line", ["  password = hidden", "\t# hidden"])
+def test_an_indented_line_is_not_silently_added_to_the_value_above(tmp_path, line):
+    with pytest.raises(
+        ConfigError, match=r"conf:3: the line is indented, so it would be part of the value of username.$"
+    ):
+        load([conf_file(tmp_path, f"[neutron]\nusername = nova\n{line}\n")])
+
+
+def test_a_value_may_have_several_lines(tmp_path):
+    assert load([conf_file(tmp_path, '[pci]\nalias = {"name":\n  "a"}\n')]).pci.alias == ['{"name":\n"a"}']
+
+
+def test_a_directory_is_no_file(tmp_path):
+    with pytest.raises(ConfigError, match="is a directory"):
+        load([tmp_path])
 
 
 @pytest.mark.parametrize("name", ["report-only", "REPORT_ONLY", "reportonly"])
@@ -111,13 +106,13 @@ def test_a_misspelt_option_of_reconcilers_is_refused(tmp_path, name):
 def test_warnings_match_names_as_the_parser_does(tmp_path, caplog):
     conf = load([conf_file(tmp_path, "[Quota]\ncores = 7\nkey-pairs = 7\n")])
     assert (conf.quota.cores, conf.quota.key_pairs) == (7, 100)
-    assert caplog.messages == ["Option key-pairs in [quota] is unknown; is it a misspelling?"]
+    assert ["conf:3: [quota] key-pairs is unknown" in message for message in caplog.messages] == [True]
 
 
 @pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-8-sig"])
 def test_a_file_in_another_encoding_is_named(tmp_path, encoding):
     (tmp_path / "other.conf").write_text("# café\n[quota]\ncores = 7\n", encoding=encoding)
-    with pytest.raises(ConfigError, match=r"other\.conf as UTF-8"):
+    with pytest.raises(ConfigError, match=r"other\.conf:1: save the file as UTF-8"):
         load([tmp_path / "other.conf"])
 
 
@@ -128,42 +123,15 @@ def test_a_line_that_cannot_be_parsed_is_not_quoted(tmp_path, line):
     assert "hidden" not in str(refusal.value)
 
 
-def test_options_without_effect_are_said_once_each_and_misspelt_ones_otherwise(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    with caplog.at_level(logging.WARNING):
-        load([conf_file(tmp_path, NOVA_CONF)])
-    words: dict[str, set[str]] = {"known to Nova": set(), "not needed": set(), "unknown": set()}
-    for record in caplog.records:
-        line = record.getMessage()
-        kind = next(kind for kind in words if kind in line)
-        words[kind].add(line.split()[1])
-    assert words == {
-        "known to Nova": {"force_raw_images"},
-        "not needed": {"sync_on_startup", "disable_group_policy_check_upcall"},
-        "unknown": {"reprot_interval", "alice", "key-pairs", "service-type"},
-    }
-    assert len(caplog.records) == 7
-
-
-def contract() -> dict[tuple[str, str], dict[str, Any]]:
-    """The contract's rows as they were copied to the package: names only are there, so what is checked is the names."""
-    known = json.loads(Path(module.__file__).with_name("known_options.json").read_bytes())
-    return {(group, name): {} for group, names in known.items() for name in names}
-
-
-# Options of ours that Nova's own list does not have: other libraries' or Kilonova's.
+# Options of ours that Nova's own list does not have: Kilonova's.
 OURS = {
-    ("DEFAULT", "transport_url"), ("DEFAULT", "rpc_response_timeout"), ("DEFAULT", "restrict_zones"),
+    ("DEFAULT", "ignored_options"), ("DEFAULT", "restrict_zones"),
     ("DEFAULT", "sqlite_synchronous"), ("DEFAULT", "password_keys"), ("api", "page"),
     ("scheduler", "decisions_kept"), ("scheduler", "decisions_kept_seconds"),
     ("scheduler", "log_hosts"), ("scheduler", "request_filters"), ("filter_scheduler", "project_tags_allowed"),
     *(("console", f"max_connections{each}") for each in ("", "_per_project", "_per_token")),
     *(("manila", name) for name in ("service_type", "service_name", "valid_interfaces", "region_name")),
     ("manila", "endpoint_override"),
-    *(("oslo_middleware", option.dest) for option in COMPUTE["oslo_middleware"]),
-    *(("cors", option.dest) for option in COMPUTE["cors"]),
-    *(("oslo_messaging_notifications", option.dest) for option in COMPUTE["oslo_messaging_notifications"]),
 }  # fmt: skip
 
 
@@ -181,7 +149,9 @@ OUR_GROUPS = {
 def test_every_declared_option_of_compute_has_novas_name() -> None:
     declared = {(group, option.dest) for group, options in COMPUTE.items() for option in options}
     declared = {row for row in declared if row[0] not in OUR_GROUPS}
-    assert declared - set(contract()) - OURS == set(), "Nova has no such option: add it to OURS if it is ours"
+    assert declared - {tuple(key.split(".")) for key in GENERATED} - OURS == set(), (
+        "Nova has no such option: add it to OURS if it is ours"
+    )
 
 
 @pytest.mark.parametrize("application", sorted(APPLICATIONS))

@@ -1,6 +1,6 @@
 """Every declared option is used by the code, not just copied into a settings object.
 
-Nova's other options are parsed and cause a warning (kilonova.conf.load).
+Nova's other options are classified (kilonova.conf.review).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ READ_WHOLE = {"cors"}  # handed to oslo.middleware as a whole (kilonova.http.mid
 @cache
 def sources() -> tuple[str, ...]:
     """The package's files without the rows themselves."""
-    readers = ("load.py", "database_urls.py")
+    readers = ("load.py", "database_urls.py", "review.py")
     paths = [path for path in PACKAGE.rglob("*.py") if path.parent.name != "conf" or path.name in readers]
     return tuple(path.read_text(encoding="utf-8") for path in paths)
 

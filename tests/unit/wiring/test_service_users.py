@@ -9,8 +9,7 @@ import pytest
 from kilonova.clients.auth import CredentialsUnusable
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.support import certificate_generation
-from kilonova.conf.deprecated_names import DEPRECATED_NAMES
-from kilonova.conf.load import COMPUTE, describe_ignored_options, load
+from kilonova.conf.load import load
 from kilonova.conf.service_clients import get_connection_options
 from kilonova.core import json
 from kilonova.wiring.service_users import ServiceUsers
@@ -93,21 +92,6 @@ def test_the_login_checks_the_certificate_unless_its_group_is_insecure(configure
 def test_keystone_authtoken_has_the_timeout_of_keystonemiddleware(tmp_path):
     (tmp_path / "a.conf").write_text("[keystone_authtoken]\nhttp_connect_timeout = 7\n")
     assert get_connection_options(load([tmp_path / "a.conf"]), "keystone_authtoken").timeout == 7
-
-
-def test_what_installers_write_is_read_or_reported(tmp_path):
-    path = tmp_path / "nova.conf"
-    path.write_text(
-        "[DEFAULT]\nquota_cores = 3\n[pci]\npassthrough_whitelist = {}\n[oslo_limit]\nusername = nova\n"
-        "[cinder]\ncatalog_info = block-storage::internalURL\n"
-    )
-    conf = load([path], warn=False)
-    assert (conf.quota.cores, conf.pci.device_spec) == (3, ["{}"])
-    assert conf.cinder.catalog_info == "block-storage::internalURL"
-    assert describe_ignored_options([str(path)], COMPUTE) == [
-        "Option username in [oslo_limit] is known to Nova, not read by Kilonova; it has no effect."
-    ]
-    assert [now for now in DEPRECATED_NAMES.values() if now[1] not in conf[now[0]]] == []
 
 
 @pytest.mark.parametrize(("line", "warned"), [("", False), ("= true", False), ("= false", True)])

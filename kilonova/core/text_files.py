@@ -1,0 +1,101 @@
+"""Reads the text, JSON and YAML files that people write, with errors that give the file, the line and the cause.
+
+An error never quotes the file, which could contain a secret.
+"""
+
+from __future__ import annotations
+
+import codecs
+import json as standard_json
+import re
+from pathlib import Path
+from typing import Any
+
+from kilonova.core import json
+
+
+class FileInvalid(ValueError):
+    """A file cannot be read or has a mistake. The text is `file:line: cause`, without a line if none is at fault."""
+
+    def __init__(self, path: str | Path, line: int | None, cause: str) -> None:
+        self.location, self.cause = f"{path}:{line}" if line else str(path), cause
+        super().__init__(f"{self.location}: {cause}")
+
+
+def read_text(path: str | Path, *, allow_bom: bool = True) -> str:
+    """Return the text of a UTF-8 file. Raises FileInvalid.
+
+    allow_bom: false for files that a library reads again, and that it would misread with a byte order mark.
+    """
+    try:
+        data = Path(path).read_bytes()
+    except OSError as error:
+        raise FileInvalid(path, None, (error.strerror or str(error)).lower()) from error
+    if data.startswith(codecs.BOM_UTF8) and not allow_bom:
+        raise FileInvalid(path, 1, "save the file as UTF-8 without a byte order mark")
+    data = data.removeprefix(codecs.BOM_UTF8)
+    try:
+        text = data.decode()
+    except UnicodeDecodeError as error:
+        raise FileInvalid(path, data.count(b"\n", 0, error.start) + 1, "save the file as UTF-8") from None
+    if "\0" in text:  # UTF-16 without a byte order mark
+        raise FileInvalid(path, text.count("\n", 0, text.index("\0")) + 1, "save the file as UTF-8")
+    return text
+
+
+def read_json(path: str | Path) -> Any:
+    """Return the document in a JSON file. Raises FileInvalid."""
+    text = read_text(path)
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        if not text.strip():
+            raise FileInvalid(path, None, "the file is empty") from None
+        position, cause = _explain_json_error(text, str(error))
+        line = None if position is None else text.count("\n", 0, position) + 1
+        raise FileInvalid(path, line, f"this is not valid JSON: {cause}") from None
+
+
+def _explain_json_error(text: str, message: str) -> tuple[int | None, str]:
+    """Return the position and the cause of a syntax error. The standard library's parser explains more than msgspec."""
+    try:
+        standard_json.loads(text)
+    except standard_json.JSONDecodeError as error:
+        before = text[: error.pos + 1].rstrip()
+        if comma := re.search(r",\s*[]}]\Z", before) or re.compile(r",\s*[]}]").match(text, error.pos):
+            return comma.start(), "a comma follows the last item"
+        return error.pos, error.msg[0].lower() + error.msg[1:].removesuffix(" at").removesuffix(" starting")
+    except (RecursionError, ValueError):
+        return None, "it is nested too deeply, or has too long a number"
+    byte = re.search(r" \(byte (\d+)\)", message)  # what only strict JSON forbids, such as NaN
+    position = len(text.encode()[: int(byte[1])].decode(errors="ignore")) if byte else None
+    return position, re.sub(r"^JSON is malformed: | \(byte \d+\)", "", message)
+
+
+def explain_yaml_error(path: str | Path, text: str, error: Exception) -> FileInvalid:
+    """Convert the error that PyYAML raised for the text of a file."""
+    mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None) or ""
+    if mark is None:
+        position = getattr(error, "position", None)  # of a control character
+        line = None if position is None else text.count("\n", 0, position) + 1
+        return FileInvalid(path, line, f"this is not valid YAML: {getattr(error, 'reason', 'a value is malformed')}")
+    if "'\\t'" in problem:
+        problem = "indent with spaces, not with a tab"
+    elif re.search("cannot start any token|alias|anchor|tag|mapping values are not", f"{error}"):
+        problem = "check the indentation, and quote a value that has a colon or starts with a special character"
+    problem = re.sub(r",? but found '.'| '.'$", "", problem)
+    start = getattr(error, "context_mark", None)
+    if start is not None and re.search("simple key|quoted scalar", getattr(error, "context", "")):
+        mark = start  # PyYAML notices a missing colon or quote only on a later line
+    return FileInvalid(path, mark.line + 1, f"this is not valid YAML: {problem}")
+
+
+def read_yaml(path: str | Path) -> Any:
+    """Return the document in a YAML file. Raises FileInvalid."""
+    import yaml
+
+    text = read_text(path)
+    try:
+        return yaml.safe_load(text)
+    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        raise explain_yaml_error(path, text, error) from None

@@ -1,0 +1,198 @@
+"""What becomes of unsupported, harmless and unknown options in each process, and `kilonova config check`."""
+
+from __future__ import annotations
+
+import json
+import logging
+from pathlib import Path
+
+import pytest
+
+from kilonova.cmd.main import main
+from kilonova.conf.load import load
+from kilonova.conf.nova_options import FACTS
+from kilonova.conf.review import review
+from kilonova.conf.unsupported_options import KEYS, PROCESSES
+from kilonova.wsgi.lazy_application import LazyApplication
+
+LIBVIRT = "[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver\n"
+INSTALLERS = Path(__file__).with_name("installers")
+
+
+@pytest.fixture
+def write(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def write(text, name="nova.conf"):
+        Path(name).write_text(text)
+        return name
+
+    return write
+
+
+def list_stopped(*files):
+    conf = load(files, warn=False)
+    return [name for name in PROCESSES if review(conf, [name]).errors]
+
+
+@pytest.mark.parametrize(
+    ("text", "stopped"),
+    [
+        (f"{LIBVIRT}[libvirt]\nimages_type = rbd", ["agent"]),
+        (f"{LIBVIRT}[libvirt]\nimages_type = rdb", ["agent"]),
+        (f"{LIBVIRT}[libvirt]\nimages_type = qcow2", []),
+        (f"{LIBVIRT}[libvirt]\nimages_type = raw", []),
+        (f"{LIBVIRT}[Glance]\nverify_glance_signatures: Yes", ["agent"]),
+        (f"{LIBVIRT}[glance]\nverify_glance_signatures = off", []),
+        (f"{LIBVIRT}[ephemeral_storage_encryption]\nenabled = true", ["agent"]),
+        (f"{LIBVIRT}[devices]\nenabled_vgpu_types = nvidia-35", ["agent"]),
+        (f"{LIBVIRT}[libvirt]\ninject_key = true", []),
+        (f"{LIBVIRT}[libvirt]\ninject_key = true\ninject_partition = -1", ["agent"]),
+        (f"{LIBVIRT}my_ip = 127.0.0.2\nmy_block_storage_ip = $my_ip", []),
+        (f"{LIBVIRT}my_ip = 127.0.0.2\nmy_block_storage_ip = 127.0.0.3", ["agent"]),
+        ("[DEFAULT]\ncompute_driver = other.module:make\n[glance]\nverify_glance_signatures = true", ["agent"]),
+        ("[DEFAULT]\ncompute_driver = other.module:make\n[libvirt]\nimages_type = rbd", []),
+        ("[DEFAULT]\ncompute_driver = fake.FakeDriver\n[glance]\nverify_glance_signatures = true", []),
+        ("[DEFAULT]\ncompute_driver = ironic.IronicDriver\nignored_options = compute_driver", ["agent"]),
+        ("[DEFAULT]\nssl_only = true", ["consoleproxy"]),
+        ("[DEFAULT]\nssl_only = true\n[http]\ncert_file = a.pem", []),
+        ("[vnc]\nauth_schemes = vencrypt", ["consoleproxy"]),
+        ("[vnc]\nauth_schemes = vencrypt,none", []),
+        ("[placement_database]\nconnection_parameters = ssl_ca=a.pem", ["placement"]),
+        (
+            f"{LIBVIRT}ssl_only = true\nignored_options = ssl_only, libvirt.images_type\n[libvirt]\nimages_type = rbd",
+            [],
+        ),
+        (f"{LIBVIRT}ssl_only = true\nignored_options = DEFAULT.ssl_only\n[libvirt]\nimages_type = rbd", ["agent"]),
+    ],
+)
+def test_an_unsupported_value_stops_only_the_processes_that_it_concerns(write, text, stopped):
+    assert list_stopped(write(text)) == stopped
+
+
+def test_the_value_that_counts_is_that_of_the_last_file_or_the_environment(write, monkeypatch):
+    on, off = write("[DEFAULT]\nssl_only = true", "on.conf"), write("[DEFAULT]\nssl_only = false", "off.conf")
+    assert (list_stopped(on, off), list_stopped(off, on)) == ([], ["consoleproxy"])
+    monkeypatch.setenv("OS_DEFAULT__SSL_ONLY", "true")
+    assert review(load(warn=False), PROCESSES).errors[0].startswith("OS_DEFAULT__SSL_ONLY: [DEFAULT] ssl_only = true")
+
+
+def test_novas_defaults_stop_nothing(write):
+    lines = [LIBVIRT]
+    for key in sorted(KEYS):
+        if (default := FACTS[key].get("default")) is not None:
+            lines.append(
+                "[{}]\n{} = ".format(*key.split("."))
+                + (",".join(default) if isinstance(default, list) else str(default))
+            )
+    found = review(load([write("\n".join(lines))], warn=False), PROCESSES)
+    assert len(found.findings) > 60
+    assert found.errors == []
+
+
+def test_a_service_exits_with_one_sentence_before_it_connects(write, capsys):
+    assert main(["agent", "--config-file", write(f"{LIBVIRT}[libvirt]\nimages_type = rbd\n")]) == 1
+    assert capsys.readouterr().err == (
+        "kilonova: nova.conf:4: [libvirt] images_type = rbd is not supported, because local disks are always qcow2"
+        " files in instances_path; remove it, or add libvirt.images_type to [DEFAULT] ignored_options.\n"
+    )
+
+
+def test_a_wsgi_application_does_not_serve_with_such_a_value(write, monkeypatch, caplog):
+    monkeypatch.setenv("KILONOVA_CONFIG", write("[neutron]\ntls_min_version = 1.3\n"))
+    statuses = []
+    LazyApplication("api", lambda _conf: pytest.fail("built"))({}, lambda status, _: statuses.append(status))
+    assert statuses == ["503 Service Unavailable"]
+    assert "nova.conf:2: [neutron] tls_min_version = 1.3 is not supported" in caplog.text
+
+
+def test_harmless_options_share_a_line_and_others_have_their_own(write, caplog):
+    text = "[conductor]\nworkers = 4\n[libvirt]\nimages_type = rbd\n[cache]\nenabled = true\n[DEFAULT]\nssl_only = 1\n"
+    with caplog.at_level(logging.INFO):
+        review(load([write(text)], warn=False), ["agent"]).log()
+    assert caplog.messages == [
+        "nova.conf:4: [libvirt] images_type = rbd is not supported, because local disks are always qcow2 files in"
+        " instances_path; it would stop an agent with libvirt.",
+        "These options have no effect here: [conductor] workers, [cache] enabled, [DEFAULT] ssl_only.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "end"),
+    [
+        ("[quota]\ncoers = 1", "did you mean [quota] cores?"),
+        ("[quota]\nkey-pairs = 1", "did you mean [quota] key_pairs?"),
+        ("[default]\nmy_ip = 127.0.0.1", "did you mean [DEFAULT] my_ip?"),
+        ("[DEFAULT]\nverify_glance_signatures = true", "did you mean [glance] verify_glance_signatures?"),
+        ("[oslo_policy]\npolicy_fiel = a", "did you mean [oslo_policy] policy_file?"),
+        ("[keystone_authtoken]\npasword = a", "did you mean [keystone_authtoken] password?"),
+        ("[oslo_messaging_rabbit]\nrabbit_quorum_queues = 1", "[oslo_messaging_rabbit] rabbit_quorum_queue?"),
+        ("[wonderland]\nalice = 1", "[wonderland] alice is unknown and has no effect."),
+        ("[DEFAULT]\nquota = 1", "[DEFAULT] quota is unknown and has no effect."),
+        ("[debug]\nvalue = 1\n[DEFAULT]\ndebug = true", "[debug] value is unknown and has no effect."),
+        ("[DEFAULT]\nignored_options = libvirt.image_type", "did you mean [libvirt] images_type?"),
+        ("[api]\ndhcp_domain = local # ours", "includes the # and what follows it."),
+        ("[neutron]\ncafile = none.pem", "names none.pem, which is not a readable file."),
+    ],
+)
+def test_a_probable_mistake_is_a_warning_with_its_line(write, text, end):
+    (warning,) = review(load([write(text)], warn=False), PROCESSES).warnings
+    assert warning.startswith("nova.conf:2: ")
+    assert warning.endswith(end)
+
+
+def test_the_options_of_any_plugin_and_section_for_credentials_are_applied(write):
+    text = "[neutron]\nauth_section = login\n[login]\nauth_type = v3token\ntoken = a\n"
+    text += "[glance]\nauth_type = admin_token\nendpoint = b"
+    assert {finding.result for finding in review(load([write(text)], warn=False), PROCESSES).findings} == {"applied"}
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("[neutron]\npassword = top$hidden", "write $$ for a dollar sign"),
+        ("[neutron]\nmetadata_proxy_shared_secret = top${hidden.x}", "write $$ for a dollar sign"),
+        ("[DEFAULT]\nstate_path = $state_path/a", "refers to itself"),
+        ("[DEFAULT]\ndebug = perhaps", "'perhaps'"),
+        ("[keystone_authtoken]\ninsecure = flase", "'flase'"),
+        ("[quota]\ncores = 20 # enough", "a comment needs a line of its own"),
+        ("[DEFAULT]\ndefault_log_levels = amqp=LOUD", "is not a logger with a level"),
+        ("[oslo_policy]\npolicy_file = none.yaml", "does not exist"),
+        ("[api]\nvendordata_jsonfile_path = none.json", "none.json: no such file"),
+        ("[filter_scheduler]\nenabled_filters = RamFilter", "RamFilter"),
+    ],
+)
+def test_config_check_gives_the_line_and_cause_of_an_invalid_value(write, capsys, text, cause):
+    assert main(["config", "check", "-q", write(text)]) == 2
+    line, _summary = capsys.readouterr().out.splitlines()
+    assert line.startswith("invalid      nova.conf:2: ")
+    assert cause in line
+    assert "hidden" not in line
+
+
+def test_config_check_classifies_each_option_for_the_chosen_services(write, capsys):
+    file = write("[DEFAULT]\nquota_cores = 1\n[conductor]\nworkers = 1\n[libvirt]\nimages_type = rbd\n")
+    assert main(["config", "check", "-f", "json", file]) == 2
+    assert [(row["location"], row["option"], row["result"]) for row in json.loads(capsys.readouterr().out)] == [
+        ("nova.conf:2", "quota.cores", "applied"),
+        ("nova.conf:4", "conductor.workers", "harmless"),
+        ("nova.conf:6", "libvirt.images_type", "stops"),
+    ]
+    assert main(["config", "check", "--service", "api", file]) == 0
+    assert main(["config", "check", write("[quota]\ncoers = 1\n")]) == 1
+
+
+@pytest.mark.parametrize(
+    ("installer", "unsupported"),
+    [
+        ("kolla-ansible", "novncproxy_host novncproxy_port api_servers skip_cpu_compare_on_dest"),
+        ("openstack-ansible", "auth_schemes"),
+        ("openstack-helm", "notify_on_state_change"),
+        ("devstack", "notify_on_state_change pointer_model libvirt_disable_apic"),
+        ("install-guide", "api_servers"),
+    ],
+)
+def test_the_file_of_an_installer_stops_nothing_and_has_no_unknown_option(installer, unsupported, capsys):
+    assert main(["config", "check", "-q", "-f", "json", str(INSTALLERS / f"{installer}.conf")]) == 1
+    found = [(row["result"], row["option"].partition(".")[2]) for row in json.loads(capsys.readouterr().out)]
+    assert found == [("unsupported", name) for name in unsupported.split()]
