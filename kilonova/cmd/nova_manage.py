@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Final, NoReturn
 
 from kilonova.cmd import main
@@ -24,11 +25,19 @@ from kilonova.core import stack_dump
 
 _VALUES: Final = ("--config-file", "--wait")
 _IGNORED: Final = ("--debug", "-d", "--verbose", "-v")
-_IGNORED_VALUES: Final = ("--config-dir", "--log-file", "--log-dir")
+_IGNORED_VALUES: Final = ("--log-file", "--log-dir")
 
 
 def run(arguments: Sequence[str]) -> int:
     """Translate the arguments and run the equivalent `kilonova` command."""
+    try:
+        return _run(arguments)
+    except OptionsUnsupported as error:
+        print(f"nova-manage: {error}", file=sys.stderr)
+        return _EXIT_UNSUPPORTED
+
+
+def _run(arguments: Sequence[str]) -> int:
     options, words = _split_global_options(list(arguments))
     if words[:1] in ([], ["help"]) or arguments[:1] in (["-h"], ["--help"]):
         print(_format_usage(), file=sys.stdout if arguments else sys.stderr)
@@ -37,11 +46,7 @@ def run(arguments: Sequence[str]) -> int:
     if category not in CATEGORIES:
         print(f"nova-manage: Unknown category {category}. Choose from {', '.join(CATEGORIES)}.", file=sys.stderr)
         return 2
-    try:
-        return main.main(CATEGORIES[category](options, rest))
-    except OptionsUnsupported as error:
-        print(f"nova-manage: {error}", file=sys.stderr)
-        return _EXIT_UNSUPPORTED
+    return main.main(CATEGORIES[category](options, rest))
 
 
 def script() -> NoReturn:
@@ -55,11 +60,20 @@ def _split_global_options(words: list[str]) -> tuple[list[str], list[str]]:
     options: list[str] = []
     while words and words[0].startswith("-"):
         word = words.pop(0)
-        name, separator, _ = word.partition("=")
+        name, separator, value = word.partition("=")
         values = [] if separator or name in _IGNORED or not words else [words.pop(0)]
-        if name not in (*_IGNORED, *_IGNORED_VALUES):
+        if name == "--config-dir":
+            options += [f"--config-file={path}" for path in _list_config_dir(value or "".join(values))]
+        elif name not in (*_IGNORED, *_IGNORED_VALUES):
             options += [word, *values]
     return options, words
+
+
+def _list_config_dir(name: str) -> list[Path]:
+    """Return the *.conf files of a directory in oslo.config's order. Raises OptionsUnsupported if it is missing."""
+    if not name or not Path(name).is_dir():
+        raise OptionsUnsupported(f"--config-dir takes a directory, but got {name or 'nothing'}.")
+    return sorted(Path(name).glob("[!.]*.conf"))
 
 
 def _translate_cell_v2(options: list[str], rest: list[str]) -> list[str]:

@@ -57,8 +57,9 @@ def test_a_server_follows_its_guest_and_comes_back(
 
 
 def test_a_guest_that_nobody_has_is_named(here: RunningCloud, capsys: pytest.CaptureFixture[str]) -> None:
-    assert trigger_guest_incident(here, "no-server", "crash") == 1
-    assert "There is no simulated guest of server no-server" in capsys.readouterr().err
+    server = "00000000-0000-4000-8000-000000000000"
+    assert trigger_guest_incident(here, server, "crash") == 1
+    assert f"There is no simulated guest of server {server}" in capsys.readouterr().err
 
 
 def test_a_hard_reboot_gives_a_guest_the_interfaces_that_it_has_now(demo: ComputeClient) -> None:

@@ -75,7 +75,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "directory", type=Path, metavar="DIRECTORY", help="new or empty directory to write the backup to"
     )
-    text = "copy only the files; for a cloud whose database server is backed up separately"
+    text = "copy only the files; for a cloud whose database server is backed up separately, or `kilonova embedded`"
     parser.add_argument("--files-only", action="store_true", help=text)
     state_dir.configure(parser)
 
@@ -92,10 +92,12 @@ def run(arguments: argparse.Namespace) -> int:
 def back_up(source: Path, target: Path, *, files_only: bool = False) -> BackupContents:
     """Copy the cloud in the state directory `source` to the new directory `target`.
 
-    files_only: skip databases on a database server, which has its own backup tools. Raises the errors of this module
-    and of `sql.sqlite_backup`.
+    files_only: skip databases on a database server, which has its own backup tools. Then `source` may also be the
+        `state_path` of `kilonova embedded`.
+    Raises the errors of this module and of `sql.sqlite_backup`.
     """
-    if not (source / "state.json").exists():
+    embedded = not (source / "state.json").exists()
+    if embedded and not (files_only and (source / "images").is_dir()):
         raise CloudNotFound(path=str(source))
     if qemu_guests.are_enabled(source):
         raise GuestsNotCopied(path=str(source))
@@ -110,6 +112,7 @@ def back_up(source: Path, target: Path, *, files_only: bool = False) -> BackupCo
         made_at = clock.iso_z(clock.utcnow())
         contents = BackupContents({str(path.relative_to(draft)): _describe_file(path) for path in _list_files(draft)})
         document = {"format": FORMAT, "program": __version__, "made_at": made_at, "files": contents.files}
+        document |= {"embedded": True} if embedded else {}
         state_dir.write_private(draft / MANIFEST, json.dumps(document, indent=1) + "\n")
     return contents
 

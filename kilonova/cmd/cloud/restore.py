@@ -47,7 +47,8 @@ def run(arguments: argparse.Namespace) -> int:
     with state_dir.acquire_empty(target) as directory:
         _copy(backup, directory, document)
     option = state_dir.format_option(target)
-    print(f"Restored the cloud of {document['made_at']} to {target}; start it with: kilonova up{option}")
+    command = "kilonova embedded, with this directory as state_path" if document["embedded"] else f"kilonova up{option}"
+    print(f"Restored the cloud of {document['made_at']} to {target}; start it with: {command}")
     return 0
 
 
@@ -63,7 +64,8 @@ def _read_manifest(backup: Path) -> dict[str, Any]:
     for name in files:
         if name.is_absolute() or ".." in name.parts:
             raise BackupDamaged(path=str(backup), file=str(name), what="points outside the directory")
-    if Path(_STATE_FILE) not in files:
+    header["embedded"] = bool(document.get("embedded"))
+    if Path(_STATE_FILE) not in files and not header["embedded"]:
         raise BackupDamaged(path=str(backup), file=_STATE_FILE, what="is missing")
     return header | {"files": files}
 

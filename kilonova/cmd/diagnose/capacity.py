@@ -8,7 +8,7 @@ from __future__ import annotations
 import argparse
 import json
 
-from kilonova.cmd.support import api_clients
+from kilonova.cmd.support import api_clients, server_names
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -19,7 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print how many more servers of the requested flavor fit into the cloud."""
-    request = api_clients.build_request_body(arguments)
+    server = arguments.server and server_names.resolve(arguments, arguments.server)
+    request = api_clients.build_request_body(arguments, server)
     capacity = api_clients.call(
         api_clients.create_scheduler_client(arguments), "POST", "/capacity", {"capacity": request}
     )["capacity"]

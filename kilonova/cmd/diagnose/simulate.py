@@ -8,7 +8,7 @@ from __future__ import annotations
 import argparse
 import json
 
-from kilonova.cmd.support import api_clients
+from kilonova.cmd.support import api_clients, server_names
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -23,7 +23,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the scheduling decision of a dry run."""
-    request = api_clients.build_request_body(arguments) | {"count": arguments.count}
+    server = arguments.server and server_names.resolve(arguments, arguments.server)
+    request = api_clients.build_request_body(arguments, server) | {"count": arguments.count}
     if arguments.host:
         request["host"] = arguments.host
     decision = api_clients.call(

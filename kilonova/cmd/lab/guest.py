@@ -9,7 +9,7 @@ import argparse
 from pathlib import Path
 from typing import Final
 
-from kilonova.cmd.support import state_dir
+from kilonova.cmd.support import server_names, state_dir
 from kilonova.core import states
 from kilonova.core.errors import NotFound
 from kilonova.virt.simulated.store import GuestStore, Incident
@@ -28,7 +28,7 @@ class GuestNotFound(NotFound):
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova guest` to its argument parser."""
-    parser.add_argument("server", help="id of the server")
+    parser.add_argument("server", help="id or name of the server")
     parser.add_argument("incident", choices=INCIDENTS, help="event to simulate in the server's guest")
     state_dir.configure(parser)
 
@@ -42,11 +42,14 @@ def run(arguments: argparse.Namespace) -> int:
     path: Path = state_dir.get_path(arguments) / "guests.db"
     if not path.exists():
         raise GuestNotFound(server=arguments.server, path=path)
+    # An agent's directory has no credentials, so its servers are looked up in the cloud of the OS_* variables.
+    cloud = path.parent if (path.parent / "state.json").exists() else None
+    server = server_names.resolve(argparse.Namespace(state_dir=cloud, os_cloud=None, region=None), arguments.server)
     store = GuestStore(str(path))
     try:
-        if not store.find_hosts(arguments.server):
+        if not store.find_hosts(server):
             raise GuestNotFound(server=arguments.server, path=path)
-        store.add_incident(Incident(arguments.server, *INCIDENTS[arguments.incident]))
+        store.add_incident(Incident(server, *INCIDENTS[arguments.incident]))
     finally:
         store.close()
     return 0

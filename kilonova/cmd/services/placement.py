@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import argparse
 import importlib
+import os
+import shlex
 import sys
 from pathlib import Path
 from typing import Any, Final
 
 from kilonova.cmd.operate import db
 from kilonova.cmd.support import config_options, service_process, state_dir, table_output
+from kilonova.conf.errors import ConfigError
 from kilonova.core.errors import KilonovaError, NotFound
 
 FILES: Final = (config_options.DEFAULT_FILE, config_options.DEFAULT_FILE.with_name("placement.conf"))
@@ -27,7 +30,11 @@ ACTIONS: Final = {
 
 
 class PlacementDatabaseNotFound(NotFound):
-    code, message = "no_cloud_there", "There is no Placement database in {path}: run `kilonova up` there first."
+    code = "no_cloud_there"
+    message = (
+        "There is no Placement database in {path}: name the configuration with --config-file or a cloud with"
+        " --state-dir, or create the database with `kilonova placement db sync`."
+    )
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -65,8 +72,8 @@ def run_action(arguments: argparse.Namespace) -> int:
         return db.run(argparse.Namespace(**{**vars(arguments), **words, "inner_config_file": []}))
     try:
         return int(_import_action(arguments.action).run(arguments, _load_conf(arguments)))
-    except KilonovaError as error:
-        print(f"kilonova: {error.text}", file=sys.stderr)
+    except (KilonovaError, ConfigError) as error:
+        print(f"kilonova: {error}", file=sys.stderr)
         return EXIT_FAILED
 
 
@@ -80,23 +87,26 @@ def _configure_db(parser: argparse.ArgumentParser) -> None:
 
 
 def _load_conf(arguments: argparse.Namespace) -> Any:
-    """Load Placement's configuration; with --state-dir, point it at that cloud's database.
+    """Load Placement's configuration, or that of the cloud in a state directory.
 
-    Raises BadConfiguration or PlacementDatabaseNotFound.
+    Raises ConfigError or PlacementDatabaseNotFound.
     """
-    from kilonova.conf.load import ConfigError, load
+    from kilonova.conf.load import load
 
-    overrides: dict[str, Any] = {}
-    files = _list_config_files(arguments)
+    files, overrides = _list_config_files(arguments), {}
+    given = _list_given_config_files(arguments)
+    prefers_cloud = arguments.state_dir is None and not given and (not files or os.environ.get(state_dir.VARIABLE))
+    if prefers_cloud and (state_dir.get_default_path() / "state.json").exists():
+        arguments.state_dir = state_dir.get_default_path()
     if arguments.state_dir is not None:
-        folder = state_dir.get_path(arguments) / "databases"
-        if not (folder / "placement.db").exists():
-            raise PlacementDatabaseNotFound(path=str(folder))
-        overrides, files = {"state_path": str(folder)}, _list_given_config_files(arguments)
-    try:
-        return load(files, overrides, application="placement", warn=False)
-    except ConfigError as error:
-        raise service_process.BadConfiguration(str(error)) from error
+        path = state_dir.get_path(arguments)
+        running = shlex.split((state_dir.read_process_info(path) or {}).get("config_options", ""))
+        files, overrides = given or [Path(name) for name in running[1::2]], {"state_path": str(path / "databases")}
+    conf = load(files, overrides, application="placement", warn=False)
+    creates = arguments.action == "import" and arguments.state_dir is None
+    if not (creates or conf.placement_database.connection or (Path(conf.state_path) / "placement.db").exists()):
+        raise PlacementDatabaseNotFound(path=conf.state_path)
+    return conf
 
 
 def _list_config_files(arguments: argparse.Namespace) -> list[Path]:

@@ -86,17 +86,21 @@ def add_server_options(parser: argparse.ArgumentParser) -> None:
     add("--az", metavar="ZONE[:HOST[:NODE]]", help="availability zone, optionally with a host to force")
     add("--hint", metavar="KEY=VALUE", action="append", default=[], help="scheduler hint; repeatable")
     add("--project", metavar="ID", help="the project that would own the server (default: yours)")
-    add("--server", metavar="UUID", help="use this server's request spec; other options override its fields")
+    add(
+        "--server",
+        metavar="SERVER",
+        help="use the request spec of this server, by id or name; other options override its fields",
+    )
     add("--spec", metavar="FILE", type=Path, help="use the request spec in this JSON file")
     for verb in ("enable", "disable"):
         text = f"{verb} a filter or request filter for this command only; repeatable"
         add(f"--{verb}-filter", metavar="NAME", action="append", default=[], help=text)
 
 
-def build_request_body(arguments: argparse.Namespace) -> dict[str, Any]:
+def build_request_body(arguments: argparse.Namespace, server: str | None) -> dict[str, Any]:
     """Build the request body that describes the server to schedule, from the command-line options.
 
-    Raises ServerSpecMissing, HintMalformed or FileUnusable.
+    server: the id of the server that --server names. Raises ServerSpecMissing, HintMalformed or FileUnusable.
     """
     if not (arguments.flavor or arguments.server or arguments.spec):
         raise ServerSpecMissing
@@ -114,7 +118,7 @@ def build_request_body(arguments: argparse.Namespace) -> dict[str, Any]:
         "availability_zone": arguments.az,
         "hints": {key: values if len(values) > 1 else values[0] for key, values in hints.items()} or None,
         "project_id": arguments.project,
-        "server": arguments.server,
+        "server": server,
         "spec": read_json(arguments.spec) if arguments.spec is not None else None,
     }
     return {name: value for name, value in given.items() if value is not None}
@@ -126,14 +130,12 @@ class FileUnusable(Invalid):
 
 def read_json(path: Path) -> Any:
     """Return the content of a JSON file. Raises FileUnusable."""
-    from kilonova.core import json
+    from kilonova.core import text_files
 
     try:
-        return json.loads(path.read_bytes())
-    except OSError as error:
-        raise FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
-    except ValueError as error:
-        raise FileUnusable(path=str(path), reason="it is not valid JSON") from error
+        return text_files.read_json(path)
+    except text_files.FileInvalid as error:
+        raise FileUnusable(path=error.location, reason=error.cause) from error
 
 
 def create_scheduler_client(arguments: argparse.Namespace) -> RestClient:

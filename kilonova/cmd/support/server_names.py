@@ -7,12 +7,29 @@ import re
 from urllib.parse import urlencode
 
 from kilonova.cmd.support import api_clients
-from kilonova.core.errors import Conflict
+from kilonova.core import ids
+from kilonova.core.errors import Conflict, NotFound
 from kilonova.core.humanize import format_list
 
 
 class ServerNameAmbiguous(Conflict):
     code, message = "several_servers", "Several servers have the name {name}. Use one of their ids: {uuids}."
+
+
+class ServerNameNotFound(NotFound):
+    code, message = "no_such_server_name", "There is no server with the name {name}."
+
+
+def resolve(arguments: argparse.Namespace, reference: str) -> str:
+    """Return the id of a server that is given by its id or its name.
+
+    Raises ServerNameNotFound or ServerNameAmbiguous.
+    """
+    if ids.is_uuid_like(reference):
+        return reference
+    if (server := find_id(arguments, reference)) is None:
+        raise ServerNameNotFound(name=reference)
+    return server
 
 
 def find_id(arguments: argparse.Namespace, name: str) -> str | None:

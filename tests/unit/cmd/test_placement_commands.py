@@ -188,8 +188,9 @@ def test_credentials_that_cannot_be_used_are_an_error(site: Site, store: Store) 
 
 
 def test_a_state_directory_without_a_cloud_is_refused_and_left(site: Site) -> None:
+    (site.path / "placement.conf").write_text("")
     site.run("status", "--state-dir", str(site.path / "nothing"), code=2)
-    assert "run `kilonova up` there first" in site.err
+    assert "There is no Placement database in" in site.err
     assert not (site.path / "nothing").exists()
 
 
