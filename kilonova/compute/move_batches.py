@@ -26,7 +26,7 @@ from kilonova.db.queries import host_workload, journal, move_batches, servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.move_batches import UNFINISHED, Batch, Member
 from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
-from kilonova.db.queries.services import set_disabled
+from kilonova.db.queries.services import Service, set_disabled
 from kilonova.sql.connection import Connection
 
 DEFAULT_PARALLEL: Final = 2
@@ -132,12 +132,18 @@ def find_obstacle(api: ApiContext, ctx: Context, kind: BatchKind, server: Server
     return None
 
 
+def _check_up(api: ApiContext, service: Service) -> None:
+    if not services.get_status(api, service).up:
+        raise HostNotUp(host=service.host)
+
+
 def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
     """Return the destination that each server of a host would get in a drain, without changing anything.
 
-    The servers are scheduled in sequence. Raises HostNotFound.
+    The servers are scheduled in sequence. Raises HostNotFound and HostNotUp.
     """
     cell, kind = hosts.get_cell(api, host), KINDS["drain"]
+    _check_up(api, services.get_by_host(api, host, COMPUTE)[0])
     host_servers = sorted(servers.list_on_host(cell.database, host), key=lambda server: server.id)
     reasons = {server.uuid: find_obstacle(api, ctx, kind, server) for server in host_servers}
     specs = {
@@ -168,8 +174,7 @@ def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = D
     BatchStatusConflict.
     """
     service, cell = services.get_by_host(api, host, COMPUTE)
-    if not services.get_status(api, service).up:
-        raise HostNotUp(host=host)
+    _check_up(api, service)
     batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel), KINDS[kind].inwards
     with cell.database.write() as connection:
         # Update the service first: its row lock serializes concurrent requests.

@@ -14,7 +14,7 @@ from kilonova.scheduler import group_policies, ranked_hosts
 from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.decision_trace import Trace
-from kilonova.scheduler.explain.no_candidates import explain_shortage
+from kilonova.scheduler.explain.no_candidates import explain_rejection, explain_shortage
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
 from kilonova.scheduler.pipeline_components import Pipeline, get_plugin_names
 from kilonova.scheduler.pipeline_stages import (
@@ -109,13 +109,14 @@ def _read_response(
     Raises NoValidHost if there are no candidates.
     """
     if response is None:
+        trace.unknown_name = explain_rejection(trace.query, pipeline.client)
         raise build_no_valid_host(trace, 1, 0)
     if not response.allocation_requests:
         LOG.info(
             "Got no allocation candidates from the Placement API. This could be due to insufficient resources or a "
             "temporary occurrence as compute nodes start up."
         )
-        trace.shortage = explain_shortage(trace.query, request.snapshot)
+        trace.shortage = explain_shortage(trace.query, request.snapshot, pipeline.client)
         raise build_no_valid_host(trace, 1, 0)
     candidates = _parse_candidates(request, response, trace)
     trace.candidates = len(response.allocation_requests)

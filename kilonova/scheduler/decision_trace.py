@@ -61,6 +61,7 @@ class Trace:
     scores: the best hosts, each with its total score and each weigher's share.
     seconds: the duration of each stage.
     shortage: the resources that each host lacks, if Placement returned no candidates.
+    unknown_name: the trait or resource class for which Placement rejected the query.
 
     The scheduler may reuse a cached list of filtered and weighed hosts.
 
@@ -94,6 +95,7 @@ class Trace:
     all_hosts: int | None = None
     cause: str = ""
     owner_cause: str = ""
+    unknown_name: str | None = None
 
     def restart(self) -> None:
         """Reset the trace except for its timings, before scheduling is retried."""

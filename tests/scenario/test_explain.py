@@ -349,3 +349,22 @@ def test_operators_see_what_conductors_repair_and_can_have_it_done_now(here: Run
     code, printed = command("reconcile", "nonsense")
     assert code == 1
     assert "There is no reconciler nonsense. There are: guests, " in printed
+
+
+@pytest.mark.parametrize(
+    ("spec", "value", "cause"),
+    [
+        ("resources:VGPU", "1", "it needs 1 VGPU, and none of 3 hosts has that much free"),
+        ("resources:CUSTOM_NONE", "1", "the resource class CUSTOM_NONE, which this cloud does not have"),
+        ("trait:CUSTOM_NONE", "forbidden", "the trait CUSTOM_NONE, which this cloud does not have"),
+    ],
+)
+def test_a_missing_resource_class_or_trait_is_named(here: RunningCloud, spec: str, value: str, cause: str) -> None:
+    made = here.admin.ok("POST", "/flavors", {"flavor": {"name": spec, "ram": 64, "vcpus": 1, "disk": 1}})["flavor"][
+        "id"
+    ]
+    here.admin.ok("POST", f"/flavors/{made}/os-extra_specs", {"extra_specs": {spec: value}})
+    server = create(here.demo.at("2.37"), flavorRef=made, networks="none")
+    assert spec.partition(":")[2] in wait_for_status(here.demo, server, "ERROR")["fault"]["message"]
+    assert cause in wait_for_decision(here, server)["answer"]
+    delete(here.demo, server)

@@ -95,4 +95,6 @@ def test_a_drain_waits_for_a_busy_server_and_for_one_that_is_on_its_way_there(cl
 def test_a_host_that_is_down_is_not_drained(cloud: Cloud) -> None:
     services.set_forced_down(cloud.api, *services.get_by_host(cloud.api, HOST, COMPUTE), forced_down=True)
     with pytest.raises(HostNotUp, match="evacuate"):
+        move_batches.plan_drain(cloud.api, ADMIN, HOST)
+    with pytest.raises(HostNotUp, match="evacuate"):
         move_batches.start(cloud.api, ADMIN, HOST, "drain")

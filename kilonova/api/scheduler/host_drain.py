@@ -41,7 +41,7 @@ _START = wrap("batch", Obj(Field("kind", Enum(*move_batches.KINDS), required=Tru
 _CONTROL = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND), required=True)))
 
 OPS: Final = (
-    Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", errors=(404, 503)),
+    Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", errors=(404, 409, 503)),
     Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(404, 409)),
     Op("GET", _BATCH, show, policy=_RULE + "show", errors=(404,)),
     Op("PUT", _BATCH, control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),

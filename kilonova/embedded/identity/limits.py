@@ -9,7 +9,7 @@ from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Duplicate, Row
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
 from kilonova.embedded.identity.model import Op, Request
-from kilonova.embedded.identity.tables import LIMITS, PROJECTS, REGIONS, REGISTERED_LIMITS, SERVICES
+from kilonova.embedded.identity.tables import DOMAINS, LIMITS, PROJECTS, REGIONS, REGISTERED_LIMITS, SERVICES
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
@@ -36,17 +36,21 @@ class LimitInUse(Conflict):
 
 
 def _check_references(c: Connection, row: Row) -> None:
-    for noun, rows in (("service", SERVICES), ("region", REGIONS), ("project", PROJECTS)):
+    for noun, rows in (("service", SERVICES), ("region", REGIONS), ("project", PROJECTS), ("domain", DOMAINS)):
         key = row.get(f"{noun}_id")
         if key is not None and rows.get(c, key) is None:
             raise UnknownReference(noun=noun, id=key)
 
 
 def _insert_new(c: Connection, resource: Resource, row: Row, unique: tuple[str, ...]) -> None:
+    _check_unique(c, resource, row, unique)
+    resource.insert(c, row)
+
+
+def _check_unique(c: Connection, resource: Resource, row: Row, unique: tuple[str, ...]) -> None:
     # A unique constraint would not do: it treats NULLs as distinct, and here they must compare equal.
     if resource.rows.find(c, {name: row[name] for name in unique}):
         raise Duplicate(f"The {resource.name.replace('_', ' ')} for {row['resource_name']} already exists.")
-    resource.insert(c, row)
 
 
 # -- registered limits -------------------------------------------------------------------------------------------
@@ -61,6 +65,7 @@ def _change_registered(c: Connection, caller: Caller, row: Row, changes: Row) ->
     if any(changes.get(name, row[name]) != row[name] for name in _KEY_COLUMNS):
         _check_references(c, changes)
         _check_not_in_use(c, row)
+        _check_unique(c, REGISTERED, row | changes, _KEY_COLUMNS)
 
 
 def _delete_registered(c: Connection, caller: Caller, row: Row) -> None:

@@ -1,7 +1,6 @@
 """Login with a password, a token or an application credential, and selection of the token's scope.
 
-Every failure raises the same BadCredentials, so that it does not reveal which accounts exist. Only an incomplete
-request body raises LoginIncomplete.
+Every wrong credential raises the same BadCredentials, so that it does not reveal which accounts exist.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from datetime import datetime
 from typing import Any
 
 from kilonova.core import clock
-from kilonova.core.errors import Invalid
+from kilonova.core.errors import Forbidden, Invalid, Unauthenticated
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants, tokens
 from kilonova.embedded.identity.login_throttle import Account, user_account
@@ -25,6 +24,15 @@ class LoginIncomplete(Invalid):
     code, message = "login_incomplete", "Expecting to find {what} in the login request."
 
 
+class ScopeNotAllowed(Unauthenticated):
+    code = "scope_not_allowed"
+    message = "Error authenticating with application credential: Application credentials cannot request a scope."
+
+
+class TokenExchangeForbidden(Forbidden):
+    code, message = "token_exchange_forbidden", "A token {kind} cannot be exchanged for {other}."
+
+
 @dataclass(frozen=True)
 class Subject:
     """An authenticated user, with the methods used and any scope or expiry that the credential imposes."""
@@ -34,14 +42,17 @@ class Subject:
     bound: Scope | None = None
     until: datetime | None = None
     credential_id: str | None = None
+    from_system: bool = False
 
 
 def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple[str, Token]:
     """Authenticate the `auth` object of a login request and return the new token's secret and Token.
 
-    client: the client's IP address, or None for an in-process call. Raises BadCredentials, LoginIncomplete or
-    TooManyWrongPasswords.
+    client: the client's IP address, or None for an in-process call. Raises BadCredentials, LoginIncomplete,
+    ScopeNotAllowed, TokenExchangeForbidden or TooManyWrongPasswords.
     """
+    if "application_credential" in auth["identity"]["methods"] and "scope" in auth:
+        raise ScopeNotAllowed
     with identity.database.read() as connection:
         subject = _authenticate(identity, connection, auth["identity"], client)
         scope = _select_scope(connection, subject, auth.get("scope"))
@@ -64,7 +75,8 @@ def _authenticate(identity: Identity, connection: Connection, payload: dict[str,
     # With several methods, a scope or expiry that one of them imposes applies to the new token.
     first = next((subject for subject in subjects if subject.bound), subjects[0])
     expiries = [subject.until for subject in subjects if subject.until]
-    return Subject(first.user, methods, first.bound, min(expiries, default=None), first.credential_id)
+    from_system = any(subject.from_system for subject in subjects)
+    return Subject(first.user, methods, first.bound, min(expiries, default=None), first.credential_id, from_system)
 
 
 def _authenticate_password(
@@ -100,10 +112,10 @@ def _authenticate_token(
     token = tokens.find(identity, payload["id"])
     if token is None:
         raise BadCredentials
-    bound = token.scope if token.credential else None
-    credential_id = token.credential["id"] if token.credential else None
+    if token.credential:
+        raise TokenExchangeForbidden(kind="from an application credential", other="another token")
     methods = tuple(dict.fromkeys(("token", *token.methods)))
-    return Subject(token.user, methods, bound, token.expires_at, credential_id)
+    return Subject(token.user, methods, until=token.expires_at, from_system=token.scope.system)
 
 
 def _authenticate_credential(
@@ -177,12 +189,9 @@ def _find_domain(connection: Connection, reference: Any, what: str) -> Row | Non
 
 
 def _select_scope(connection: Connection, subject: Subject, requested: Any) -> Scope:
-    scope = _parse_scope(connection, subject, requested)
-    if subject.bound is not None:
-        if requested is not None and scope != subject.bound:
-            raise BadCredentials
-        return subject.bound
-    return scope
+    if subject.from_system and isinstance(requested, dict) and requested.keys() & {"project", "domain"}:
+        raise TokenExchangeForbidden(kind="for the system", other="one for a project or domain")
+    return subject.bound or _parse_scope(connection, subject, requested)
 
 
 def _parse_scope(connection: Connection, subject: Subject, requested: Any) -> Scope:

@@ -207,6 +207,7 @@ OPS: tuple[Op, ...] = (
     Op("GET", "/v2.0/extensions/{alias}", _show_extension),
     *(op for resource in RESOURCES for op in _build_ops(resource)),
     *(op for one in RESOURCES if "tags" in one.named for op in tags.build_ops(one, _get_path(one) + "/{id}")),
+    *tags.build_ops(QOS_POLICY, "/v2.0/policies/{id}"),  # Neutron's path; programs for Kilonova 0.1 use the other
     *qos.OPS,
     *bindings.OPS,
     Op("PUT", "/v2.0/routers/{id}/add_router_interface",

@@ -1,4 +1,7 @@
-"""Errors of the network service. Their names are Neutron's: clients get the class name as the error's type."""
+"""Errors of the network service. Their names are Neutron's: clients get the class name as the error's type.
+
+Clients also match the messages of some conflicts, which therefore have Neutron's words.
+"""
 
 from __future__ import annotations
 
@@ -98,11 +101,11 @@ class ExtensionNotFound(NotFound):
 
 
 class NetworkInUse(Conflict):
-    code, message = "network_in_use", "Network {id} is still in use: {count} port(s) are on it."
+    code, message = "network_in_use", "Network {id}: There are one or more ports still in use on the network."
 
 
 class SubnetInUse(Conflict):
-    code, message = "subnet_in_use", "Subnet {id} is still in use: one or more ports have an address from it."
+    code, message = "subnet_in_use", "Subnet {id}: One or more ports have an IP allocation from this subnet."
 
 
 class ServicePortInUse(Conflict):
@@ -162,7 +165,7 @@ class AddressPairAndPortSecurityRequired(Conflict):
 
 
 class SecurityGroupInUse(Conflict):
-    code, message = "security_group_in_use", "Security group {id} is still in use by ports."
+    code, message = "security_group_in_use", "Security Group {id} in use."
 
 
 class SecurityGroupCannotRemoveDefault(Conflict):
@@ -170,15 +173,15 @@ class SecurityGroupCannotRemoveDefault(Conflict):
 
 
 class SecurityGroupDefaultAlreadyExists(Conflict):
-    code, message = "default_group_exists", "The project has its default security group already."
+    code, message = "default_group_exists", "Default security group already exists."
 
 
 class SecurityGroupRuleExists(Conflict):
-    code, message = "rule_exists", "The security group has this rule already: {id}."
+    code, message = "rule_exists", "Security group rule already exists. Rule id is {id}."
 
 
 class RouterInUse(Conflict):
-    code, message = "router_in_use", "Router {id} still has interfaces."
+    code, message = "router_in_use", "Router {id} still has ports"
 
 
 class RouterInterfaceNotFound(NotFound):
@@ -234,7 +237,7 @@ class QoSRuleParameterConflict(Conflict):
 class OverQuota(Conflict):
     code, message = (
         "over_quota",
-        "Quota exceeded for {resource}: the limit of {limit} is reached (PUT /v2.0/quotas/<project> raises it).",
+        "Quota exceeded for resources: ['{resource}']. The limit is {limit} (PUT /v2.0/quotas/<project> raises it).",
     )
 
 

@@ -31,9 +31,6 @@ _SUBNETS_IN = (
     .where(SUBNETS.c.network_id.in_(sa.bindparam("networks", type_=sa.String, expanding=True)))
     .order_by(SUBNETS.c.created_at, SUBNETS.c.id)
 )
-_PORTS_ON = (
-    sa.select(sa.func.count()).select_from(PORTS).where(PORTS.c.network_id == sa.bindparam("network", type_=sa.String))
-)
 
 
 # -- networks ----------------------------------------------------------------------------------------------------
@@ -82,9 +79,8 @@ def _update_qos_policy(c: Connection, caller: Caller, row: Row, changes: Row) ->
 
 def delete_network(c: Connection, caller: Caller, row: Row) -> None:
     """Delete a network with its subnets. Raises NetworkInUse while it has ports."""
-    count = c.execute(_PORTS_ON, {"network": row["id"]}).scalar_one()
-    if count:
-        raise errors.NetworkInUse(id=row["id"], count=count)
+    if ports.any(c, {"network_id": row["id"]}):
+        raise errors.NetworkInUse(id=row["id"])
     subnets.delete(c, {"network_id": row["id"]})
     networks.remove(c, row)
 
@@ -149,7 +145,7 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
     if row["gateway_ip"] == _NO_GATEWAY_GIVEN:
         row["gateway_ip"] = str(cidr[1] if cidr.num_addresses > 2 else cidr[0])
     _check_gateway(row["gateway_ip"], cidr)
-    if row["allocation_pools"] is None:
+    if not row["allocation_pools"]:
         row["allocation_pools"] = addresses.build_default_pools(cidr, row["gateway_ip"])
     else:
         addresses.check_pools(cidr, row["allocation_pools"], row["gateway_ip"])
@@ -197,7 +193,7 @@ def _update_subnet(c: Connection, caller: Caller, row: Row, changes: Row) -> Non
     if changes.get("allocation_pools", row) is None:
         raise errors.InvalidInput(reason="'allocation_pools': a list is needed")
     if "gateway_ip" in changes or "allocation_pools" in changes:
-        addresses.check_pools(cidr, changes.get("allocation_pools") or row["allocation_pools"], gateway)
+        addresses.check_pools(cidr, changes.get("allocation_pools", row["allocation_pools"]), gateway)
         changes["next_key"] = None
 
 

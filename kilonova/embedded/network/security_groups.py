@@ -234,7 +234,7 @@ def _check_rule(row: Row) -> None:
         raise errors.HTTPBadRequest("Only one of remote_ip_prefix and remote_group_id may be given.")
     prefix = row["remote_ip_prefix"]
     if prefix is not None and f"IPv{ipaddress.ip_interface(prefix).version}" != row["ethertype"]:
-        raise errors.HTTPBadRequest(f"The remote range {prefix} is not of {row['ethertype']}.")
+        raise errors.HTTPBadRequest(f"Conflicting value ethertype {row['ethertype']} for CIDR {prefix}")
     if number == 58 and row["ethertype"] == "IPv4":
         raise errors.HTTPBadRequest("ICMP version 6 does not go with IPv4.")
     if (low, high) == (None, None):

@@ -101,17 +101,17 @@ _NOT_FILTERS = frozenset(("metadata", "limit", "marker", "offset", "sort", "sort
 _SORTABLE = frozenset(("id", "name", "size", "status", "created_at", "updated_at", "availability_zone", "bootable"))
 
 
+def lists_all_projects(req: Request, caller: Caller) -> bool:
+    """Return whether an administrator asks for the resources of all projects."""
+    return caller.privileged and lists.get_query_value(req, "all_tenants", "0").lower() in ("1", "true", "yes", "on")
+
+
 def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for a list request: every column is a filter, and unknown parameters are ignored.
 
     With `all_tenants`, administrators list all projects. Raises InvalidInput or BadFilter.
     """
-    everywhere = caller.privileged and lists.get_query_value(req, "all_tenants", "0").lower() in (
-        "1",
-        "true",
-        "yes",
-        "on",
-    )
+    everywhere = lists_all_projects(req, caller)
     ignored = _NOT_FILTERS | resource.filters.keys() | (set() if everywhere else {"project_id"})
     filters = {name: values for name, values in req.query.items() if name not in ignored}
     conditions = match_columns(resource.rows.parse_filters(filters))

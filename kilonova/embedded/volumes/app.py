@@ -45,10 +45,12 @@ VERSIONS = Versions(
     "volume",
     {
         "3.0": "The first version.",
+        "3.12": "The summary of volumes.",
         "3.13": "Volumes show group_id.",
         "3.14": "Snapshots show group_snapshot_id.",
         "3.21": "Volumes show provider_id to administrators.",
         "3.27": "Attachments.",
+        "3.36": "The summary has the volumes' metadata.",
         "3.41": "Snapshots show user_id.",
         "3.42": "Volumes that are in use can be extended.",
         "3.44": "Attachments are completed.",

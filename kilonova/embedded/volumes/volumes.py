@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import sqlalchemy as sa
+
 from kilonova.core import clock
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import match_columns
@@ -22,6 +24,7 @@ from kilonova.embedded.volumes.api_conventions import (
     Op,
     Request,
     build_links_getter,
+    lists_all_projects,
 )
 from kilonova.embedded.volumes.backend import CREATING, UPLOADING, get_snapshot_filename, get_volume_filename
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus, VolumeNotFound
@@ -93,6 +96,27 @@ def delete_volume(caller: Caller, key: str, *, forced: bool = False, cascade: bo
         c.announce(key)
 
 
+# -- summary -----------------------------------------------------------------------------------------------------
+
+_SIZES = sa.select(volumes.table.c.size, volumes.table.c.metadata)
+_OWN_SIZES = _SIZES.where(volumes.table.c.project_id == sa.bindparam("project", type_=sa.String))
+
+
+def _summarize(req: Request) -> Row:
+    """Return the number, total size and distinct metadata of the project's volumes, or of all with `all_tenants`."""
+    caller = get_caller(req)
+    with req.api.database.read() as c:
+        rows = c.execute(
+            _SIZES if lists_all_projects(req, caller) else _OWN_SIZES, {"project": caller.project_id}
+        ).all()
+    summary: Row = {"total_count": len(rows), "total_size": sum(size for size, _ in rows)}
+    if req.flag("metadata"):
+        summary["metadata"] = {}
+        for key, value in sorted({entry for _, metadata in rows for entry in metadata.items()}):
+            summary["metadata"].setdefault(key, []).append(value)
+    return {"volume-summary": summary}
+
+
 # -- view --------------------------------------------------------------------------------------------------------
 
 
@@ -107,12 +131,13 @@ def _derive(c: Connection, rows: list[Row]) -> None:
 
 
 def _render_attachments(row: Row, req: Request) -> list[Row]:
+    sees_hosts = bool(row["attachments"]) and not get_caller(req).roles.isdisjoint(("admin", "service"))
     return [
         {
             "server_id": attachment["instance_uuid"],
             "attachment_id": attachment["id"],
             "attached_at": clock.iso_micro(attachment["attached_at"]),
-            "host_name": attachment["attached_host"],
+            "host_name": attachment["attached_host"] if sees_hosts else None,
             "volume_id": attachment["volume_id"],
             "device": attachment["mountpoint"],
             "id": attachment["volume_id"],
@@ -181,6 +206,15 @@ _ONE = "/volumes/{id}"
 OPS: tuple[Op, ...] = (
     Op("GET", "/volumes", handlers.build_list_handler(VOLUME, _BRIEF), policy="volume:get_all", **LIST),
     Op("GET", "/volumes/detail", handlers.build_list_handler(VOLUME), policy="volume:get_all", **LIST),
+    Op(
+        "GET",
+        "/volumes/summary",
+        _summarize,
+        policy="volume:get_all",
+        query=Query(open=True),
+        since="3.12",
+        flags={"metadata": "3.36"},
+    ),
     Op("GET", _ONE, handlers.build_show_handler(VOLUME), task_on=_get_id_if_busy),
     Op("PUT", _ONE, handlers.build_update_handler(VOLUME), policy="volume:update", body=VOLUME.body("update")),
     Op("DELETE", _ONE, _delete, policy="volume:delete", also=("volume:force_delete",), query=Query(open=True), ok=202),

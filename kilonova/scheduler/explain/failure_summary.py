@@ -14,7 +14,7 @@ from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.explain import no_candidates
-from kilonova.scheduler.explain.verdict_grouping import format_sentence
+from kilonova.scheduler.explain.verdict_grouping import format_sentence, truncate
 from kilonova.scheduler.verdict import Verdict
 
 _MAX_CLAUSES: Final = 3
@@ -67,6 +67,9 @@ def find_cause(trace: Trace, requested: int, placed: int) -> Cause:
 def _find_server_cause(trace: Trace) -> Cause:
     if trace.shortage is not None and trace.shortage.before:
         return _explain_shortage(trace.shortage)
+    if trace.unknown_name is not None:
+        text = f"it asks for {truncate(trace.unknown_name)}, which this cloud does not have"
+        return Cause(text, text)
     if not trace.candidates and trace.shortage is None:
         return Cause("Placement rejected the query; see the scheduler's log", "the search for hosts failed")
     if not trace.hosts:
@@ -89,6 +92,8 @@ def _explain_shortage(result: FilterResult) -> Cause:
     for_admin = "; ".join(map(_format_shortage, groups))
     reasons = {group[0].reason for group in groups}
     amounts = [group[0] for group in groups if group[0].reason in no_candidates.AMOUNTS]
+    if exhausted := next((group[0] for group in groups if group[0].reason == no_candidates.EXHAUSTED), None):
+        return Cause(for_admin, "it needs {} {}, and no host has that much free".format(*exhausted.numbers))
     if no_candidates.TRAITS in reasons:
         return Cause(for_admin, "no host with room has the traits or resource classes that it requires")
     if amounts:
@@ -101,6 +106,8 @@ def _explain_shortage(result: FilterResult) -> Cause:
 
 def _format_shortage(group: Sequence[Verdict]) -> str:
     hosts = format_count(len(group), "host")
+    if group[0].reason == no_candidates.EXHAUSTED:
+        return "it needs {} {}, and none of {} has that much free".format(*group[0].numbers, hosts)
     if group[0].reason not in no_candidates.AMOUNTS:
         return f"Placement does not offer {hosts} ({_format_group(group)})"
     largest = f"the largest of {hosts}" if len(group) > 1 else hosts

@@ -2,7 +2,7 @@
 
 Placement gives no reasons. The compute node and aggregate records reveal missing CPUs, memory, disk and aggregate
 membership. They contain no traits, reserved amounts or devices, so a host whose record satisfies the query must have
-failed on one of those.
+failed on one of those. `placement_probes` narrows that down.
 """
 
 from __future__ import annotations
@@ -12,7 +12,9 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from kilonova.db.queries.host_states import HostRow
+from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.decision_trace import FilterResult
+from kilonova.scheduler.explain import placement_probes
 from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.verdict import Verdict, fail
 
@@ -35,6 +37,7 @@ AMOUNTS: Final = {
 }
 """The reasons whose numbers are the needed and the available amount, with the unit and the meaning of the latter."""
 TRAITS: Final = "it reports enough room, but does not match: {}"
+EXHAUSTED: Final = "needs {} {}, which no host has free"
 CLAIMED: Final = "the room in its last report is claimed or reserved"
 
 
@@ -48,6 +51,7 @@ class _Query:
 
     def __init__(self, query: str) -> None:
         self.amounts: dict[str, int] = {}
+        self.largest: dict[str, int] = {}  # of one group, for the classes that compute nodes do not report
         self.in_tree: str | None = None
         self.member_of: list[frozenset[str]] = []  # aggregates; a host must be in one of each set
         self.not_member_of: frozenset[str] = frozenset()
@@ -57,6 +61,8 @@ class _Query:
                 for part in value.split(","):
                     resource, _, amount = part.partition(":")
                     self.amounts[resource] = self.amounts.get(resource, 0) + int(amount)
+                    if resource not in _REPORTED:
+                        self.largest[resource] = max(self.largest.get(resource, 0), int(amount))
             elif name.startswith("in_tree"):
                 self.in_tree = value
             elif name.startswith("member_of"):
@@ -68,12 +74,25 @@ class _Query:
             elif name.startswith(("required", "root_required")):
                 traits |= {trait for trait in value.split(",") if trait not in _IN_EVERY_QUERY}
         self.traits = ", ".join(sorted(traits))
-        self.unreported = ", ".join(sorted(self.amounts.keys() - _REPORTED.keys()))
+        self.trait_names = sorted(trait.lstrip("!").removeprefix("in:") for trait in traits)
+        self.unreported = ", ".join(f"{self.amounts[name]} free {name}" for name in sorted(self.largest))
+        self.exhausted: tuple[str, int] | None = None
 
 
-def explain_shortage(query: str, snapshot: HostSnapshot) -> FilterResult:
-    """Return the likely reason why Placement excluded each known host, as a filter result."""
+def explain_rejection(query: str, client: PlacementClient) -> str | None:
+    """Return the resource class or trait in a rejected query that Placement does not know, or None."""
     parsed = _Query(query)
+    return placement_probes.find_unknown_name(client, sorted(parsed.largest), parsed.trait_names)
+
+
+def explain_shortage(query: str, snapshot: HostSnapshot, client: PlacementClient | None = None) -> FilterResult:
+    """Return the likely reason why Placement excluded each known host, as a filter result.
+
+    client: Placement, to ask whether any host has the other resource classes.
+    """
+    parsed = _Query(query)
+    if client is not None:
+        parsed.exhausted = placement_probes.find_exhausted_class(client, parsed.largest)
     result = FilterResult(NAME, len(snapshot.hosts), 0)
     for row in snapshot.hosts.values():
         result.verdicts.append((row.host, _judge_host(row, parsed, snapshot)))
@@ -97,5 +116,7 @@ def _judge_host(row: HostRow, parsed: _Query, snapshot: HostSnapshot) -> Verdict
             return fail(_NOT_FREE.format(unit), amount, free)
         if amount > total:  # overcommit does not let one server be larger than its host
             return fail(_TOO_SMALL.format(unit), amount, total)
+    if parsed.exhausted is not None:
+        return fail(EXHAUSTED, parsed.exhausted[1], parsed.exhausted[0])
     rest = "; ".join(filter(None, (parsed.traits and f"traits {parsed.traits}", parsed.unreported)))
     return fail(TRAITS, rest) if rest else fail(CLAIMED)

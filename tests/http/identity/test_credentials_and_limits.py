@@ -68,7 +68,7 @@ def test_a_restricted_credential_makes_no_others_and_cannot_be_rescoped(
     assert make(nobody.with_token(token), admin, name="second")[1].status == 403
     assert nobody.with_token(token).request("DELETE", f"{path}/{made['id']}").status == 403
     body = {"auth": {"identity": {"methods": ["token"], "token": {"id": token}}, "scope": "unscoped"}}
-    assert nobody.request("POST", "/v3/auth/tokens", body).status == 401
+    assert nobody.request("POST", "/v3/auth/tokens", body).status == 403
 
 
 def test_tokens_of_a_credential_end_with_it(
@@ -85,6 +85,35 @@ def test_tokens_of_a_credential_end_with_it(
     assert used.request("GET", "/v3/auth/projects").status == 401
     assert use(nobody, id=made["id"], secret=made["secret"]).status == 401
     assert demo.request("GET", f"{path}/{made['id']}").status == 404
+
+
+def test_a_credential_cannot_ask_for_a_scope(
+    admin: IdentityClient, demo: IdentityClient, nobody: IdentityClient
+) -> None:
+    made = make(demo, admin)[1].body["application_credential"]
+    how = {
+        "methods": ["application_credential"],
+        "application_credential": {"id": made["id"], "secret": made["secret"]},
+    }
+    body = {"auth": {"identity": how, "scope": {"project": {"id": made["project_id"]}}}}
+    response = nobody.request("POST", "/v3/auth/tokens", body)
+    assert (response.status, "cannot request a scope" in response.body["error"]["message"]) == (401, True)
+
+
+def test_a_system_token_cannot_be_exchanged_for_a_projects(admin: IdentityClient, nobody: IdentityClient) -> None:
+    how = {"methods": ["token"], "token": {"id": login(nobody, "admin", scope={"system": {"all": True}}).token}}
+    body = {"auth": {"identity": how, "scope": {"project": {"id": id_of(admin, "projects", "admin")}}}}
+    assert nobody.request("POST", "/v3/auth/tokens", body).status == 403
+
+
+def test_a_change_cannot_duplicate_a_registered_limit(admin: IdentityClient) -> None:
+    limits = [
+        {"service_id": id_of(admin, "services", "nova"), "resource_name": name, "default_limit": 1} for name in "ab"
+    ]
+    made = admin.request("POST", "/v3/registered_limits", {"registered_limits": limits}).body["registered_limits"]
+    path = f"/v3/registered_limits/{made[1]['id']}"
+    changes = ({"registered_limit": {"resource_name": name}} for name in "abc")
+    assert [admin.request("PATCH", path, change).status for change in changes] == [409, 200, 200]
 
 
 def test_a_limit_needs_a_registered_limit(admin: IdentityClient, demo: IdentityClient) -> None:

@@ -7,17 +7,20 @@ tests/guests/test_dataplane.py sends their packets.
 
 from __future__ import annotations
 
+import ipaddress
 import subprocess
 import sys
 import uuid
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from kilonova.embedded.network.app import make_app
 from kilonova.embedded.network.dataplane import (
     desired_state,
+    dhcp,
     loopback_forwarding,
     model,
     port_status,
@@ -111,3 +114,13 @@ def test_a_simulated_cloud_does_not_import_the_data_plane() -> None:
         "sys.exit('kilonova.embedded.network.dataplane' in sys.modules)"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_a_dhcp_option_is_served_or_causes_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    options = (("domain-search", "a.test, b.test"), ("ntp-server", "x\n--dhcp-script=y"), ("wpad", "z"))
+    port = Mock(id=str(uuid.uuid4()), addresses=(), dhcp_options=options)
+    subnet = Mock(prefix=ipaddress.ip_network("10.0.0.0/24"), name_servers=(), routes=())
+    command = dhcp.build_command(Mock(subnets=[subnet], ports=[port]))
+    served = [word for word in command if word.startswith(f"--dhcp-option=tag:{port.id}")]
+    assert served == [f"--dhcp-option=tag:{port.id},option:domain-search,a.test,b.test"]
+    assert [record.args[0] for record in caplog.records] == ["ntp-server", "wpad"]

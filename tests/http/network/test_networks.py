@@ -216,3 +216,19 @@ def test_an_automatic_topology_is_made_once_and_goes_as_a_whole(other: Any, demo
     other.call("DELETE", f"/ports/{port}")
     assert other.call("DELETE", path)[0] == 204
     assert (other.get("/routers")["routers"], other.call("GET", f"/networks/{network}")[0]) == ([], 404)
+
+
+def test_an_empty_list_of_pools_gives_a_new_subnet_the_default_pool(demo: Any) -> None:
+    network = demo.make("network")["id"]
+    subnet = demo.make("subnet", network_id=network, ip_version=4, cidr="10.7.0.0/24", allocation_pools=[])
+    assert subnet["allocation_pools"] == [{"start": "10.7.0.2", "end": "10.7.0.254"}]
+
+
+def test_conflicts_have_the_words_that_clients_match(demo: Any) -> None:
+    rule = {"security_group_id": demo.make("security_group")["id"], "direction": "ingress"}
+    first = demo.make("security_group_rule", **rule)["id"]
+    error = demo.call("POST", "/security-group-rules", {"security_group_rule": rule})[1]["NeutronError"]
+    assert error["message"] == f"Security group rule already exists. Rule id is {first}."
+    network = demo.make("port", network_id=demo.make("network")["id"])["network_id"]
+    error = demo.call("DELETE", f"/networks/{network}")[1]["NeutronError"]
+    assert "There are one or more ports still in use on the network" in error["message"]

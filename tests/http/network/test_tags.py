@@ -47,3 +47,9 @@ def test_lists_are_filtered_by_tags_also_if_rows_are_older_than_tags(demo: Netwo
     assert listed("not-tags=a,b").keys() == {"a", "old"}
     assert listed("not-tags-any=a,b") == {"old": []}
     assert listed("tags=a&not-tags=b") == {"a": ["a"]}
+
+
+def test_the_tags_of_a_qos_policy_are_at_neutrons_path(admin: NetworkClient) -> None:
+    policy = admin.ok("POST", "/qos/policies", {"policy": {"name": "p"}})["policy"]["id"]
+    assert admin.call("PUT", f"/policies/{policy}/tags", {"tags": ["blue"]}) == (200, {"tags": ["blue"]})
+    assert admin.get(f"/qos/policies/{policy}")["policy"]["tags"] == ["blue"]

@@ -26,7 +26,7 @@ def _complete(client: Any, attachment: str) -> None:
     assert client.call("POST", f"/attachments/{attachment}/action", {"os-complete": None})[0] == 204
 
 
-def test_a_volume_is_reserved_attaching_in_use_and_available_again(service: Any, demo: Any) -> None:
+def test_a_volume_is_reserved_attaching_in_use_and_available_again(service: Any, demo: Any, admin: Any) -> None:
     key = demo.make()["id"]
     made = _reserve(service, key)
     assert (made["status"], made["instance"], made["connection_info"]) == ("reserved", SERVER, {})
@@ -39,8 +39,9 @@ def test_a_volume_is_reserved_attaching_in_use_and_available_again(service: Any,
     shown = demo.show(key)
     assert shown["status"] == "in-use"
     assert [(one["server_id"], one["device"], one["host_name"]) for one in shown["attachments"]] == [
-        (SERVER, "/dev/vdb", "h")
+        (SERVER, "/dev/vdb", None)
     ]
+    assert admin.show(key)["attachments"][0]["host_name"] == "h"
     assert [row["id"] for row in demo.ok("GET", f"/attachments?instance_id={SERVER}")["attachments"]] == [made["id"]]
     assert service.ok("DELETE", f"/attachments/{made['id']}") == {"attachments": []}
     assert demo.show(key)["status"] == "available"

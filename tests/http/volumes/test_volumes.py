@@ -296,3 +296,14 @@ def test_small_documents(demo: Any, admin: Any) -> None:
     assert demo.call("GET", "/os-services")[0] == 403
     found = admin.ok("GET", "/os-services?binary=cinder-volume")["services"]
     assert [row["binary"] for row in found] == ["cinder-volume"]
+
+
+def test_the_summary_counts_the_volumes_that_a_list_has(demo: Any, admin: Any) -> None:
+    demo.make(size=2, metadata={"a": "1"})
+    demo.make(size=3, metadata={"a": "2", "b": "1"})
+    admin.make(metadata={"a": "1"})
+    totals = {"total_count": 2, "total_size": 5}
+    assert replace(demo, version="3.12").get("/volumes/summary?all_tenants=1") == {"volume-summary": totals}
+    everything = {"total_count": 3, "total_size": 6, "metadata": {"a": ["1", "2"], "b": ["1"]}}
+    assert admin.get("/volumes/summary?all_tenants=1") == {"volume-summary": everything}
+    assert replace(demo, version="3.11").call("GET", "/volumes/summary")[0] == 404

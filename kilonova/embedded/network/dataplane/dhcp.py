@@ -6,14 +6,18 @@ dnsmasq when the command line changes, so a freed address can be reused at once.
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Final
 
 from kilonova.embedded.network.addresses import AUTOMATIC_MODES
 from kilonova.embedded.network.dataplane.device_names import SERVICE_DEVICE, SERVICE_IPV4
 from kilonova.embedded.network.dataplane.model import Network, Port, Subnet
 from kilonova.rootless import uplink
+
+LOG = logging.getLogger(__name__)
 
 _BASE_ARGS: Final = (
     "dnsmasq",
@@ -52,7 +56,7 @@ _EXTRA_OPTIONS: Final = (
     (42, "ntp-server", _ADDRESSES),
     (66, "tftp-server", _TEXT),
     (67, "bootfile-name", _TEXT),
-    (119, "domain-search", _DOMAIN),
+    (119, "domain-search", rf"(?=.{{,200}}$){_DOMAIN}(,{_DOMAIN})*"),
     (150, "tftp-server-address", _ADDRESSES),
 )
 """The supported `extra_dhcp_opts` and their value patterns. An invalid value could stop a shared network's dnsmasq."""
@@ -119,6 +123,15 @@ def _build_port_args(port: Port, served: list[Subnet]) -> Iterator[str]:
     yield f"--dhcp-host={port.mac},set:{port.id}{addresses}"
     options = dict(port.dhcp_options)
     for number, name, pattern in _EXTRA_OPTIONS:
-        value = options.get(name, options.get(str(number), ""))
+        key = name if name in options else str(number)
+        value = options.get(key, "").replace(", ", ",")
         if re.fullmatch(pattern, value, re.ASCII):
+            del options[key]
             yield f"--dhcp-option=tag:{port.id},option:{name},{value}"
+    for key, value in options.items():
+        _warn_once(port.id, key, value)
+
+
+@lru_cache(1024)
+def _warn_once(port: str, name: str, value: str) -> None:
+    LOG.warning("Guests do not get the DHCP option %r = %r of port %s: it is not supported", name, value, port)
