@@ -64,14 +64,21 @@ def test_the_terminal_shows_what_has_no_effect(cloud):
     assert cloud.said() == ""
 
 
-def test_an_unsupported_value_stops_the_cloud(tmp_path):
-    (tmp_path / "nova.conf").write_text("[vnc]\nauth_schemes = vencrypt\n")
-    words = ["up", "--port", "0", "--state-dir", "state", "--config-file", "nova.conf"]
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("[vnc]\nauth_schemes = vencrypt", "[vnc] auth_schemes = vencrypt is not supported"),
+        ("[oslo_policy]\npolicy_file = none.yaml", "[oslo_policy] policy_file names none.yaml, which does not exist"),
+    ],
+)
+def test_a_cloud_that_cannot_start_gives_the_line(tmp_path, text, cause):
+    (tmp_path / "nova.conf").write_text(text)
+    words = ["up", "--detach", "--port", "0", "--state-dir", "state", "--config-file", "nova.conf"]
     done = subprocess.run(
         [sys.executable, "-m", "kilonova.cmd.main", *words], cwd=tmp_path, capture_output=True, text=True, timeout=60
     )
     assert (done.returncode, done.stderr.count("\n")) == (1, 1)
-    assert "nova.conf:2: [vnc] auth_schemes = vencrypt is not supported" in done.stderr
+    assert f"nova.conf:2: {cause}" in done.stderr
 
 
 def test_placement_audit_finds_the_database_of_the_running_cloud(cloud, monkeypatch, capsys):

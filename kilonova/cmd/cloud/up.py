@@ -41,6 +41,7 @@ from kilonova.conf.all_in_one import (
     SIMULATED,
     AllInOneSettings,
 )
+from kilonova.conf.errors import ConfigError
 from kilonova.core import clock, errors, log
 from kilonova.core.concurrency import run_token, threads
 from kilonova.http.server.sockets import get_systemd_port
@@ -232,15 +233,22 @@ def _is_about_files(record: logging.LogRecord) -> bool:
 
 @contextmanager
 def _translate_start_errors(settings: AllInOneSettings) -> Iterator[None]:
-    """Convert operating system and database errors during start-up into one-sentence errors.
+    """Convert configuration, operating system and database errors during start-up into one-sentence errors.
 
-    Raises AddressInUse or StartFailed.
+    Raises ConfigurationInvalid, AddressInUse or StartFailed.
     """
     from kilonova.sql.connectivity import format_error, is_database_error
     from kilonova.sql.transient_errors import to_try_again
 
     try:
         yield
+    except (ConfigError, errors.Invalid) as error:
+        from kilonova.conf.config_files import add_location
+
+        text = add_location(str(error), settings.config_files)
+        if isinstance(error, errors.Invalid) and text == str(error):
+            raise
+        raise ConfigurationInvalid(text) from error
     except Exception as error:
         if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:  # taken after the check
             raise AddressInUse(host=settings.host, port=settings.port) from error
@@ -264,14 +272,10 @@ def _tune_garbage_collection() -> None:
 
 
 def _build(settings: AllInOneSettings) -> Cloud:
-    """Assemble the cloud without starting it. Raises ConfigurationInvalid if the configuration is unusable."""
+    """Assemble the cloud without starting it."""
     from kilonova import wiring
-    from kilonova.conf.load import ConfigError
 
-    try:
-        return wiring.all_in_one(settings)
-    except ConfigError as error:
-        raise ConfigurationInvalid(str(error)) from error
+    return wiring.all_in_one(settings)
 
 
 def _build_settings(

@@ -80,6 +80,7 @@ def _review(files: list[Path], services: Collection[str]) -> Review:
 
 def _check_settings(conf: Any, placement: Any, services: Collection[str]) -> Iterator[Finding]:
     """Read the settings, policy files and vendor data as the services do at their start. Nothing is connected."""
+    from kilonova.agent.settings import AgentSettings
     from kilonova.compute import settings as compute
     from kilonova.conf.config_files import add_location
     from kilonova.conf.review import Finding
@@ -93,6 +94,7 @@ def _check_settings(conf: Any, placement: Any, services: Collection[str]) -> Ite
     readers: tuple[tuple[Collection[str], Callable[[], object]], ...] = (
         (PROCESSES, lambda: log_config.check_levels(conf.default_log_levels)),
         (("api", "conductor"), lambda: compute.from_conf(conf)),
+        (("agent",), lambda: AgentSettings.from_conf(conf)),
         (("api",), lambda: Policy(load_compute_rules(), conf)),
         (("placement",), lambda: policy.make_policy(app.OPS, placement)),
         (("metadata", "conductor"), lambda: metadata.from_conf(conf)),
