@@ -3,6 +3,12 @@
   hosts: localhost
   gather_facts: false
   tasks:
+    - name: Import the public SSH key, if the variable public_key_file names one
+      openstack.cloud.keypair:
+        name: database
+        public_key_file: "{{ public_key_file | expanduser }}"
+      when: public_key_file is defined
+
     - name: Create a security group for PostgreSQL
       openstack.cloud.security_group:
         name: database
@@ -14,6 +20,7 @@
         name: database
         flavor: m1.small
         image: cirros-0.6.3-x86_64-disk
+        key_name: "{{ 'database' if public_key_file is defined else omit }}"
         network: private
         security_groups: [database]
         auto_ip: false

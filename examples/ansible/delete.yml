@@ -16,3 +16,8 @@
       openstack.cloud.security_group:
         name: database
         state: absent
+
+    - name: Delete the key pair
+      openstack.cloud.keypair:
+        name: database
+        state: absent

@@ -24,6 +24,18 @@ variable "flavor" {
   default     = "m1.tiny"
 }
 
+variable "public_key_file" {
+  description = "A public SSH key to import for the servers, such as ~/.ssh/id_ed25519.pub."
+  type        = string
+  default     = null
+}
+
+resource "openstack_compute_keypair_v2" "web" {
+  count      = var.public_key_file == null ? 0 : 1
+  name       = "web"
+  public_key = file(pathexpand(var.public_key_file))
+}
+
 data "openstack_images_image_v2" "cirros" {
   name = "cirros-0.6.3-x86_64-disk"
 }
@@ -86,6 +98,7 @@ resource "openstack_compute_instance_v2" "web" {
   name        = "web-${count.index}"
   image_id    = data.openstack_images_image_v2.cirros.id
   flavor_name = var.flavor
+  key_pair    = one(openstack_compute_keypair_v2.web[*].name)
   metadata    = { role = "web" }
   tags        = ["example"]
 

@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from tests.scenario.cloud_command import Command, call, login
 from tests.suites.clients import cloud
@@ -37,6 +39,13 @@ def servers(cloud: Command) -> Any:
     return call(f"{endpoints['compute']}/servers/detail", token=token)[1]["servers"]
 
 
+def write_public_key(folder: Path) -> Path:
+    """Write a public key as ssh-keygen does, with a comment and a line break."""
+    key = Ed25519PrivateKey.generate().public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
+    (path := folder / "id_ed25519.pub").write_bytes(key + b" me@example\n")
+    return path
+
+
 def local_provider(mirror: Path) -> list[str]:
     """Options of `init` for the provider of conda-forge, which has its former name. None if it is not installed."""
     installed = TOOLS / "plugins/registry.terraform.io/hashicorp/openstack"
@@ -56,10 +65,12 @@ def test_openstacksdk_creates_resizes_and_deletes_a_server(cloud: Command) -> No
 @ASKED_FOR
 def test_terraform_applies_finds_no_drift_resizes_and_destroys(cloud: Command, tmp_path: Path) -> None:
     terraform, shell = program("tofu", "terraform"), example("terraform", cloud)
+    (shell.folder / "terraform.tfvars").write_text(f'public_key_file = "{write_public_key(tmp_path)}"\n')
     shell(terraform, "fmt", "-check")
     shell(terraform, "init", *local_provider(tmp_path / "mirror"))
     assert '"web-1" = "127.101.0.' in shell(terraform, "apply", "-auto-approve")
     shell(terraform, "plan", "-detailed-exitcode")
+    assert {server["key_name"] for server in servers(cloud)} == {"web"}
     assert "0 added, 2 changed, 0 destroyed" in shell(terraform, "apply", "-auto-approve", "-var", "flavor=m1.small")
     assert len({server["hostId"] for server in servers(cloud) if server["flavor"]["id"] == "2"}) == 2
     shell(terraform, "destroy", "-auto-approve")
@@ -67,11 +78,13 @@ def test_terraform_applies_finds_no_drift_resizes_and_destroys(cloud: Command, t
 
 
 @ASKED_FOR
-def test_ansible_creates_a_server_once_and_deletes_it(cloud: Command) -> None:
+def test_ansible_creates_a_server_once_and_deletes_it(cloud: Command, tmp_path: Path) -> None:
     playbook, shell = program("ansible-playbook"), example("ansible", cloud)
-    assert "database is ACTIVE at 127.100." in shell(playbook, "create.yml")
-    assert " changed=0 " in shell(playbook, "create.yml")
-    assert " changed=3 " in shell(playbook, "delete.yml")
+    create = (playbook, "create.yml", "-e", f"public_key_file={write_public_key(tmp_path)}")
+    assert "database is ACTIVE at 127.100." in shell(*create)
+    assert [server["key_name"] for server in servers(cloud)] == ["database"]
+    assert " changed=0 " in shell(*create)
+    assert " changed=4 " in shell(playbook, "delete.yml")
     assert servers(cloud) == []
 
 

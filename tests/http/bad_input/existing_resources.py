@@ -30,7 +30,11 @@ class ExistingResources:
 
     def __init__(self, admin: ComputeClient) -> None:
         self.admin, self._numbers = admin, itertools.count(1)
-        self.ids: dict[str, Any] = dict.fromkeys(_OTHER_KEYS, "x") | {"hosts": "sim-0001", "flavors": "42"}
+        self.ids: dict[str, Any] = dict.fromkeys(_OTHER_KEYS, "x") | {
+            "hosts": "sim-0001",
+            "flavors": "42",
+            "inventories": "VCPU",
+        }
         self._lift_quotas()
         self.ids["public"] = self._get("network", "/v2.0/networks?name=public")[0]["id"]
         self.ids["services"] = self._get("identity", "/v3/services")[0]["id"]
@@ -49,9 +53,31 @@ class ExistingResources:
         self._create("volume", "/v3/snapshots", volume_id=volume, force=True)
         self._create("volume", "/v3/types", "volume_type", name="spare")
         self._create("compute", "/os-aggregates", "aggregate", name="spare")
+        self._create_details()
         provider = {"name": "spare", "uuid": UNKNOWN}
         admin.ok("POST", "/resource_providers", provider, service="/placement")
         self.replace_server()
+
+    def _create_details(self) -> None:
+        """Create the resources that belong to other ones."""
+        admin, policy = self.admin, f"/v2.0/qos/policies/{self.ids['policies']}"
+        rules = {
+            "bandwidth_limit": {"max_kbps": 9},
+            "dscp_marking": {"dscp_mark": 8},
+            "minimum_bandwidth": {"min_kbps": 1},
+            "minimum_packet_rate": {"min_kpps": 1},
+        }
+        for kind, values in rules.items():
+            self._create("network", f"{policy}/{kind}_rules", **values)
+        limit = {"service_id": self.ids["services"], "resource_name": "spare"}
+        for name, values in (
+            ("registered_limits", {"default_limit": 1}),
+            ("limits", {"resource_limit": 1, "project_id": self.ids["projects"]}),
+        ):
+            self.ids[name] = admin.ok("POST", f"/v3/{name}", {name: [limit | values]}, service="/identity")[name][0][
+                "id"
+            ]
+        self.public_key = admin.ok("POST", "/os-keypairs", {"keypair": {"name": "spare"}})["keypair"]["public_key"]
 
     def replace_server(self) -> None:
         """Create a server in the place of the last one, whose state an action has changed."""
@@ -65,6 +91,8 @@ class ExistingResources:
 
         def fill(found: re.Match[str]) -> str:
             known = self.ids.get(_ALIASES.get(found[1], found[1]), UNKNOWN)
+            if found[1] == "users" and "application_credentials" in case.op.path:
+                known = self.admin.user
             return f"{found[1]}/{(values or {}).get(next(positions), known)}"
 
         return re.sub(r"([^/]*)/\{[^}]*\}", fill, case.op.path)
@@ -79,19 +107,33 @@ class ExistingResources:
         if not isinstance(body, dict):
             return body
         number = next(self._numbers)
-        known = {name: str(self.ids[kind]) for name, kind in _FIELDS.items()}
-        known |= {"name": f"CUSTOM_{number}", "resource_name": f"r{number}", "cidr": f"127.51.{number % 256}.0/24"}
+        known: dict[str, Any] = {name: str(self.ids[kind]) for name, kind in _FIELDS.items()}
+        known |= {
+            "resource_class": "VCPU",
+            "public_key": self.public_key,
+            "cidr": f"127.{51 + number // 256 % 40}.{number % 256}.0/24",
+        }
+        known |= {name: f"CUSTOM_{number}" for name in ("name", "resource_name") if body.get(name) in ("x", "CUSTOM_X")}
+        if "resource_provider_generation" in body:
+            provider = self.admin.get(f"/resource_providers/{UNKNOWN}", service="/placement")
+            known["resource_provider_generation"] = provider["generation"]
         result = {}
         for name, value in body.items():
             inner = place[1:] if place[:1] == (name,) else ()
-            result[name] = value if place == (name,) else known.get(name) or self.complete(case, value, inner)
-        if case.op.method == "POST" and not case.op.action:
-            server = {"imageRef": known["imageRef"]} | ({"networks": "none"} if case.version != "2.1" else {})
-            defaults = {"server": server, "subnet": {"cidr": known["cidr"]}, "volume": {"size": 1}}
-            for name in defaults.keys() & result.keys():
-                result[name] = defaults[name] | result[name] if isinstance(result[name], dict) else result[name]
-            if case.version != "2.1" and place[:2] != ("server", "networks") and "server" in result:
-                result["server"]["networks"] = "none"
+            result[name] = (
+                value if place == (name,) else known[name] if name in known else self.complete(case, value, inner)
+            )
+        networks = [{"uuid": known["network_id"]}] if case.version == "2.1" else "none"
+        defaults = {
+            "server": {"imageRef": known["imageRef"], "networks": networks},
+            "volume": {"size": 1},
+            "interfaceAttachment": {"net_id": known["net_id"]},
+        }
+        for name in defaults.keys() & result.keys() if case.op.method == "POST" else ():
+            if isinstance(result[name], dict):
+                result[name] = defaults[name] | result[name]
+                if name == "server" and place[:2] != ("server", "networks"):
+                    result[name]["networks"] = networks
         return result
 
     def _lift_quotas(self) -> None:

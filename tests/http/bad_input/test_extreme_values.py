@@ -12,9 +12,13 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
+import sqlalchemy as sa
 
+from kilonova.embedded.network.app import RESOURCES
+from kilonova.embedded.network.qos import RULES
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse
+from kilonova.sql.connection import Connection
 from tests.databases import KINDS, CloudDatabases, DatabasePool
 from tests.http.bad_input.existing_resources import ExistingResources
 from tests.http.bad_input.list_requests import send_request
@@ -26,7 +30,19 @@ pytestmark = [pytest.mark.full, pytest.mark.parametrize("target", TARGETS, ids=l
 
 NUMBERS = (2**31 - 1, 2**31, -(2**31) - 1, 2**63 - 1, 2**63, 1e308)
 TIMES = ("0001-01-01T00:00:00", "0001-01-01T00:00:00+23:59", "9999-12-31T23:59:59.999999", "9999-12-31T23:59:59-23:59")
-TEXTS = ("a\0b", "😀", "😀" * 255, "x" * 37, "x" * 65, "x" * 256, "x" * 1025, "x" * 4097, "😀" * 20_000, "[" * 20_000)
+TEXTS = (
+    "a\0b",
+    "😀",
+    "😀" * 255,
+    "x" * 37,
+    "x" * 65,
+    "x" * 256,
+    "x" * 1025,
+    "x" * 4097,
+    "x" * 70_000,
+    "😀" * 20_000,
+    "[" * 20_000,
+)
 IN_BODIES = (*NUMBERS, *map(str, NUMBERS), *TIMES, *TEXTS, *({text: "x"} for text in TEXTS[:6]), {"x": TEXTS[-2]})
 IN_URLS = (
     *map(str, NUMBERS), "9" * 5000, "²", *map(quote, TIMES), "0001-01-01%2000:00:00", "9999-12-31%2023:59:59", "a%00b",
@@ -56,6 +72,7 @@ class Sender:
     def __init__(self, resources: ExistingResources, log: pytest.LogCaptureFixture) -> None:
         self.resources, self.log = resources, log
         self.faults: dict[str, str] = {}
+        self.refusals: list[Exception] = []  # by the database
 
     def send(self, case: Case, path: str, body: Any, where: object, value: Any) -> tuple[int, Any]:
         self.log.clear()
@@ -64,8 +81,9 @@ class Sender:
         status, document, headers = send_request(
             self.resources.admin, case.target, case.op.method, path, data, version=case.version
         )
-        errors = [record for record in self.log.records if record.exc_info]
-        fault = str(errors[0].exc_info[1])[:120] if errors else ""
+        errors = [*self.refusals, *(record.exc_info[1] for record in self.log.records if record.exc_info)]
+        fault = " ".join(str(errors[0]).split())[:160] if errors else ""
+        self.refusals.clear()
         if not all(text.isascii() and text.isprintable() for text in headers.values()):
             fault = f"headers {headers}"
         if (status >= 500 and status != 501) or (status < 400 and value in ("a\0b", {"a\0b": "x"})):
@@ -76,9 +94,17 @@ class Sender:
 
 
 @pytest.fixture
-def sender(resources: ExistingResources, caplog: pytest.LogCaptureFixture) -> Sender:
+def sender(resources: ExistingResources, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> Sender:
     caplog.set_level(logging.WARNING)
-    return Sender(resources, caplog)
+    sender, translate = Sender(resources, caplog), Connection._translate_error
+
+    def record(*arguments: Any) -> BaseException:
+        if isinstance(error := translate(*arguments), sa.exc.DataError):
+            sender.refusals.append(error)
+        return error
+
+    monkeypatch.setattr(Connection, "_translate_error", record)
+    return sender
 
 
 def list_cases(target: Target) -> list[Case]:
@@ -92,6 +118,14 @@ def list_cases(target: Target) -> list[Case]:
 
 def get_schema(case: Case) -> dict[str, Any]:
     kind = at(case.op.body, case.number)
+    if case.target.name == "network" and kind is not None:  # its handlers validate the attributes of resources
+        collection = case.op.path.removesuffix("/{id}").rpartition("/")[2].replace("-", "_")
+        for resource in (*RESOURCES, *RULES.values()):
+            kind = (
+                resource.body("create" if case.op.method == "POST" else "update")
+                if resource.plural == collection
+                else kind
+            )
     return {} if kind is None else kind.schema(case.number)
 
 
@@ -141,6 +175,6 @@ def test_fields(target: Target, sender: Sender, resources: ExistingResources) ->
             status, document = sender.send(case, resources.get_path(case), body, place, value)
             if status == 202 and isinstance(document, dict) and "server" in document and not case.op.action:
                 resources.admin.request("DELETE", f"/servers/{document['server']['id']}")
-            elif status < 300 and target.name == "compute" and case.op.path.endswith("s/{id}/action"):
+            elif status < 300 and case.op.path.startswith(("/servers/{id}/action", "/os-volumes_boot/")):
                 resources.replace_server()
     assert_no_faults(sender)
