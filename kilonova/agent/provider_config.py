@@ -14,6 +14,7 @@ import yaml
 
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
+from kilonova.core.text_files import FileInvalid, explain_yaml_error, read_text
 
 LOG = logging.getLogger(__name__)
 
@@ -74,7 +75,8 @@ class _Reader:
 
     def read(self) -> list[ProviderConfig]:
         try:
-            root = yaml.compose(self._path.read_bytes(), yaml.SafeLoader)
+            text = read_text(self._path)
+            root = yaml.compose(text, yaml.SafeLoader)
             if root is None:
                 raise ProviderConfigInvalid(place=self._path, why="the file is empty")
             top = self._read_map(root, "the file", ("meta", "providers"), required="meta")
@@ -82,15 +84,9 @@ class _Reader:
             if not re.fullmatch(r"1\.\d+", version := self._read_text(meta["schema_version"], "schema_version")):
                 raise self._error(meta["schema_version"], f"schema_version is {version}, and only 1.x is supported")
             return [self._read_provider(node) for node in self._read_list(top.get("providers"), "providers")]
-        except OSError as error:
-            raise ProviderConfigInvalid(place=self._path, why=f"it cannot be read ({error.strerror})") from None
-        except yaml.reader.ReaderError as error:
-            line = self._path.read_bytes()[: error.position].count(b"\n") + 1
-            why = f"it is not text in UTF-8 ({error.reason})"
-            raise ProviderConfigInvalid(place=f"{self._path}, line {line}", why=why) from None
-        except yaml.MarkedYAMLError as error:
-            place = f"{self._path}, line {error.problem_mark.line + 1}" if error.problem_mark else self._path
-            raise ProviderConfigInvalid(place=place, why=f"it is not valid YAML ({error.problem})") from None
+        except (FileInvalid, yaml.YAMLError, ValueError, RecursionError) as error:
+            mistake = error if isinstance(error, FileInvalid) else explain_yaml_error(self._path, text, error)
+            raise ProviderConfigInvalid(place=mistake.location, why=mistake.cause) from None
 
     def _read_provider(self, node: yaml.Node) -> ProviderConfig:
         entry = self._read_map(
@@ -182,7 +178,7 @@ class _Reader:
         return str(node.value)
 
     def _locate(self, node: yaml.Node) -> str:
-        return f"{self._path}, line {node.start_mark.line + 1}"
+        return f"{self._path}:{node.start_mark.line + 1}"
 
     def _error(self, node: yaml.Node, why: str) -> ProviderConfigInvalid:
         return ProviderConfigInvalid(place=self._locate(node), why=why)

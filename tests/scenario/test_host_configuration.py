@@ -66,7 +66,7 @@ def test_hosts_offer_what_the_configuration_says(tmp_path: Path) -> None:
 
     log = "".join(path.read_text() for path in state.rglob("*.log"))
     assert '{"vendor_id":"1af4"} matches no device' in log
-    assert "line 9: this agent has no resource provider elsewhere" in log
+    assert "provider.yaml:9: this agent has no resource provider elsewhere" in log
 
     (tmp_path / "provider.yaml").unlink()
     with start_cloud(state, hosts=1, config=config) as cloud:

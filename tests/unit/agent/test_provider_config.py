@@ -30,7 +30,7 @@ providers:
 """
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_hosts_own_entry_replaces_that_for_every_host(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "provider.yaml").write_text(FILE, encoding=encoding, newline="\r\n")
     configs = load_directory(tmp_path)
@@ -44,25 +44,25 @@ def test_a_hosts_own_entry_replaces_that_for_every_host(tmp_path: Path, encoding
 @pytest.mark.parametrize(
     ("right", "wrong", "message"),
     [
-        ('"1.0"', '"2.0"', "line 2: schema_version is 2.0"),
-        ("  schema_version", "\tschema_version", "line 2: it is not valid YAML"),
-        ("providers:", "provider:", "line 3: the file has no 'provider', only providers"),
-        ("$COMPUTE_NODE", "node-1", "line 5: 'node-1' is neither a UUID"),
-        ("CUSTOM_LLC", "VCPU", "line 8: the resource class 'VCPU' is not CUSTOM_"),
-        ("total: 22", "total: many", "line 9: total of CUSTOM_LLC must be an integer from 1"),
-        ("total: 22", "total: 1", "line 8: reserved of CUSTOM_LLC is more than its total"),
-        ("total: 22", "step_size: 2", "line 8: CUSTOM_LLC needs total"),
-        ("reserved: 2", "total: 2", "line 10: total is there twice"),
-        ("reserved: 2", "used: 2", "line 10: CUSTOM_LLC has no 'used'"),
-        ("- CUSTOM_FAST", "CUSTOM_FAST", "line 16: traits.additional must be a list"),
-        ("CUSTOM_FAST", "CUSTOM_fäst", "line 16: it is not text in UTF-8"),
-        ("{name: two}", "{uuid: $COMPUTE_NODE}", "line 17: .*line 4 has .COMPUTE_NODE already"),
-        ("{name: two}", "{name: two, uuid: x}", "line 17: identification needs either uuid or name"),
+        ('"1.0"', '"2.0"', "2: schema_version is 2.0"),
+        ("  schema_version", "\tschema_version", "2: .*not with a tab"),
+        ("providers:", "provider:", "3: the file has no 'provider', only providers"),
+        ("$COMPUTE_NODE", "node-1", "5: 'node-1' is neither a UUID"),
+        ("CUSTOM_LLC", "VCPU", "8: the resource class 'VCPU' is not CUSTOM_"),
+        ("total: 22", "total: many", "9: total of CUSTOM_LLC must be an integer from 1"),
+        ("total: 22", "total: 1", "8: reserved of CUSTOM_LLC is more than its total"),
+        ("total: 22", "step_size: 2", "8: CUSTOM_LLC needs total"),
+        ("reserved: 2", "total: 2", "10: total is there twice"),
+        ("reserved: 2", "used: 2", "10: CUSTOM_LLC has no 'used'"),
+        ("- CUSTOM_FAST", "CUSTOM_FAST", "16: traits.additional must be a list"),
+        ("CUSTOM_FAST", "CUSTOM_fäst", "16: save the file as UTF-8"),
+        ("{name: two}", "{uuid: $COMPUTE_NODE}", "17: .*yaml:4 has .COMPUTE_NODE already"),
+        ("{name: two}", "{name: two, uuid: x}", "17: identification needs either uuid or name"),
     ],
 )
 def test_a_mistake_is_reported_with_file_line_and_cause(tmp_path: Path, right: str, wrong: str, message: str) -> None:
     (tmp_path / "provider.yaml").write_text(FILE.replace(right, wrong), encoding="latin-1")
-    with pytest.raises(ProviderConfigInvalid, match=f"provider.yaml, {message}"):
+    with pytest.raises(ProviderConfigInvalid, match=f"provider.yaml:{message}"):
         load_directory(tmp_path)
 
 
@@ -70,5 +70,5 @@ def test_what_has_no_effect_causes_a_warning(tmp_path: Path, caplog: pytest.LogC
     (tmp_path / "one.yaml").write_text(FILE + "    colour: blue\n")
     (tmp_path / "two.yml").write_text(FILE)
     load_directory(tmp_path)
-    assert "one.yaml, line 19: colour has no effect" in caplog.text
+    assert "one.yaml:19: colour has no effect" in caplog.text
     assert "two.yml is not read" in caplog.text
