@@ -119,7 +119,14 @@ def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
         conditions &= parse(req.query[name]) if name in req.query else EVERYTHING
     if "metadata" in req.query.keys() & resource.columns:
         conditions &= _filter_by_metadata(req, resource)
+    _refuse_unsupported_filters(req)
     return Search(conditions, everywhere=everywhere, counted=_is_counted(req), **parse_paging(req, resource))
+
+
+def _refuse_unsupported_filters(req: Request) -> None:
+    """Raise InvalidInput for filters that Cinder applies only for administrators, and refuses for others."""
+    if names := sorted(name for name in req.query if name.endswith("~") or name == "glance_metadata"):
+        raise InvalidInput(f"Invalid filters {','.join(names)} are found in query options.")
 
 
 def parse_paging(req: Request, resource: Resource) -> dict[str, Any]:

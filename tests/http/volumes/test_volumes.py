@@ -307,3 +307,8 @@ def test_the_summary_counts_the_volumes_that_a_list_has(demo: Any, admin: Any) -
     everything = {"total_count": 3, "total_size": 6, "metadata": {"a": ["1", "2"], "b": ["1"]}}
     assert admin.get("/volumes/summary?all_tenants=1") == {"volume-summary": everything}
     assert replace(demo, version="3.11").call("GET", "/volumes/summary")[0] == 404
+
+
+@pytest.mark.parametrize("query", ["name~=a", "glance_metadata={}"])
+def test_a_filter_that_is_not_applied_is_refused(demo: Any, query: str) -> None:
+    assert demo.call("GET", f"/volumes?{query}")[0] == 400
