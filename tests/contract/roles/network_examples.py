@@ -106,6 +106,8 @@ PATHS = {
     f"DELETE {_NETWORKS}/{{id}}": f"{_NETWORKS}/<lone network>",
     "/v2.0/subnets/{id}": "/v2.0/subnets/<subnet>",
     "DELETE /v2.0/subnets/{id}": "/v2.0/subnets/<lone subnet>",
+    "/v2.0/policies/{id}/tags": "/v2.0/policies/<qos policy>/tags",
+    "/v2.0/policies/{id}/tags/{tag}": "/v2.0/policies/<qos policy>/tags/<qos policy tag>",
     "DELETE /v2.0/subnets/{id}/tags": "/v2.0/subnets/<lone subnet>/tags",
     f"{_PORTS}/{{id}}": f"{_PORTS}/<port>",
     f"PUT {_PORTS}/{{id}} (insecure on shared network)": f"{_PORTS}/<shared port>",
@@ -174,7 +176,7 @@ BODIES = {
     f"PUT {_POLICIES}/{{id}}": _POLICY,
     **{f"POST {_POLICIES}/{{policy}}/{kind}_rules": body for kind, body in _QOS_RULES.items()},
     **{f"PUT {_POLICIES}/{{policy}}/{kind}_rules/{{id}}": body for kind, body in _QOS_RULES.items()},
-    **{f"PUT {path}/{{id}}/tags": _TAGS for path in _TAGGED},
+    **{f"PUT {path}/{{id}}/tags": _TAGS for path in (*_TAGGED, "/v2.0/policies")},
     "PUT /v2.0/quotas/{project}": {"quota": {"port": 7}},
 }  # fmt: skip
 REFUSALS = {"POST /v2.0/floatingips (address)": 409, f"POST {_PORTS} (address on shared network)": 409}
