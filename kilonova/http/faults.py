@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 
-from kilonova.core.errors import KilonovaError, TryAgain, Unavailable
+from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
 from kilonova.http import database_unavailable
 from kilonova.http.error_format import ErrorResponse, build_authenticate_header
 from kilonova.http.operation import AnyRequest
 from kilonova.http.versions import VersionUnsupported
+from kilonova.sql.engine import is_value_refused
 
 LOG = logging.getLogger(__name__)
 
@@ -21,6 +22,12 @@ class ServerFault(KilonovaError):
         "Unexpected API Error. Please report this with the request id to the administrator of the cloud."
         "\n<class '{name}'>"
     )
+
+
+class ValueUnstorable(Invalid):
+    """The database refused a value that passed validation."""
+
+    code, message = "value_unstorable", "A value in the request is too long or too large to be stored."
 
 
 def handle_domain_error(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
@@ -46,7 +53,10 @@ def handle_domain_error(request: AnyRequest, error: KilonovaError) -> ErrorRespo
 
 
 def handle_unexpected_error(request: AnyRequest, error: Exception) -> ErrorResponse:
-    """Return the response to an unexpected exception: 503 if it is transient (database outage), otherwise 500."""
+    """Return the response to an unexpected exception: 503 if it is transient, 400 for a refused value, else 500."""
+    if is_value_refused(error):
+        LOG.warning("The database refused a value that passed the validation of %s", _describe_operation(request))
+        return _format_error(request, ValueUnstorable(), 400)
     retry_error = database_unavailable.to_retry_error(error, _describe_operation(request))
     if retry_error is not None:
         return _format_try_again(request, retry_error)

@@ -38,10 +38,10 @@ class NullInQuery(Invalid):
     code, message = "null_in_query", "The query parameter {name!r} may not hold a null character."
 
 
-class NullInBody(Invalid):
-    """A string in the body holds a null character, which PostgreSQL can neither store nor search for."""
+class TextUnstorable(Invalid):
+    """A string in the body has a null character, which PostgreSQL refuses, or is too long for MariaDB's TEXT."""
 
-    code, message = "null_in_body", "Invalid input for field/attribute {name}. It may not hold a null character."
+    code, message = "text_unstorable", "Invalid input for field/attribute {name}. It may not {what}."
 
 
 class QueryEncodingInvalid(Invalid):
@@ -180,8 +180,9 @@ def read_body(request: AnyRequest) -> None:
         request.body = body.read(None if document is NO_DOCUMENT else document)
     elif document is not NO_DOCUMENT:
         request.body = document
-    if b"\\u0000" in request.environ.get(BODY, b""):
-        _refuse_null_characters(request.op.action or "body", document)
+    data = request.environ.get(BODY, b"")
+    if len(data) > _MAX_TEXT_BYTES or b"\\u0000" in data:
+        _check_texts(request.op.action or "body", document)
 
 
 def require_content_type(request: AnyRequest) -> None:
@@ -272,17 +273,23 @@ def _find_parameter_with(char: str, query: str) -> str:
     return next((name for name, value in parse_qsl(query, keep_blank_values=True) if char in name + value), "")
 
 
-def _refuse_null_characters(name: str, value: Any) -> None:
-    """Raise NullInBody if a key or string in the value holds a null character. name: that of the value's field."""
+_MAX_TEXT_BYTES: Final = 65_535
+_INJECTED_FILE: Final = "contents"  # a quota limits this field
+
+
+def _check_texts(name: str, value: Any) -> None:
+    """Raise TextUnstorable unless every database can store the value's keys and strings. name: that of its field."""
     if isinstance(value, dict):
         for key, item in value.items():
-            _refuse_null_characters(name, key)
-            _refuse_null_characters(key, item)
+            _check_texts(name, key)
+            _check_texts(key, item)
     elif isinstance(value, list):
         for item in value:
-            _refuse_null_characters(name, item)
+            _check_texts(name, item)
     elif isinstance(value, str) and "\0" in value:
-        raise NullInBody(name=name)
+        raise TextUnstorable(name=name, what="hold a null character")
+    elif isinstance(value, str) and len(value.encode()) > _MAX_TEXT_BYTES and name != _INJECTED_FILE:
+        raise TextUnstorable(name=name, what=f"be longer than {_MAX_TEXT_BYTES} bytes in UTF-8")
 
 
 _MAX_DEPTH: Final = 50

@@ -57,6 +57,11 @@ def is_unreachable(error: BaseException) -> bool:
     return getattr(cause, "sqlite_errorcode", None) != sqlite3.SQLITE_ERROR
 
 
+def is_value_refused(error: BaseException) -> bool:
+    """Return whether the database refused a value, for example as too long for its column."""
+    return isinstance(error, sa.exc.DataError)
+
+
 _MARIADB_CLIENT_ERRORS = range(2000, 3000)  # raised by the client library: no connection, or a broken one
 _MARIADB_CONNECTION_REFUSED = (
     frozenset((1040, 1044, 1045, 1049, 1053, 1129, 1130, 1203, 1226, 1698, 1927)) | NODE_UNUSABLE

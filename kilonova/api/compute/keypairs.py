@@ -46,7 +46,7 @@ CREATE = wrap(
         Field("name", Since(Str(1, 255, "keypair_name"), ("2.92", Str(1, 255, "keypair_name_2_92"))), required=True),
         Field("public_key", Str(), required=Since(False, ("2.92", True))),
         Field("type", Enum("ssh", "x509"), since="2.2"),
-        Field("user_id", Str(), since="2.10"),
+        Field("user_id", Str(max=255), since="2.10"),
     ),
 )
 _USER = Param("user_id", since="2.10")

@@ -193,7 +193,7 @@ def _update_subnet(c: Connection, caller: Caller, row: Row, changes: Row) -> Non
     if changes.get("allocation_pools", row) is None:
         raise errors.InvalidInput(reason="'allocation_pools': a list is needed")
     if "gateway_ip" in changes or "allocation_pools" in changes:
-        addresses.check_pools(cidr, changes.get("allocation_pools", row["allocation_pools"]), gateway)
+        addresses.check_pools(cidr, (row | changes)["allocation_pools"], gateway)
         changes["next_key"] = None
 
 

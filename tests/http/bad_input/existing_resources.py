@@ -10,14 +10,14 @@ from tests.http.bad_input.services import BY_NAME, UNKNOWN, Case
 from tests.http.compute.cloud import ComputeClient, boot
 
 _FIELDS = {
-    "network_id": "networks", "net_id": "networks", "floating_network_id": "public", "object_id": "networks",
+    "network_id": "networks", "net_id": "networks", "floating_network_id": "public", "object_id": "security-groups",
     "security_group_id": "security-groups", "parent_group_id": "security-groups", "volume_id": "volumes",
     "volumeId": "volumes", "volume_uuid": "volumes", "imageRef": "images", "flavorRef": "flavors", "tenant": "projects",
     "project_id": "projects", "service_id": "services", "server_uuid": "servers", "subnet_id": "subnets",
 }  # fmt: skip
 """Fields of bodies that name a resource, and its collection."""
 _ALIASES = {
-    "os-volumes": "volumes", "os-volumes_boot": "servers", "os-snapshots": "snapshots", "os-networks": "networks",
+    "os-volumes": "volumes", "os-snapshots": "snapshots", "os-networks": "networks",
     "os-security-groups": "security-groups", "os-quota-sets": "projects", "quotas": "projects", "members": "projects",
     "os-simple-tenant-usage": "projects", "os-hosts": "hosts",
 }  # fmt: skip

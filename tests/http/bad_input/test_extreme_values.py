@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 from urllib.parse import quote
 
@@ -28,22 +29,15 @@ from tests.scenario.running_cloud import RunningCloud, start_cloud
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)]
 
-NUMBERS = (2**31 - 1, 2**31, -(2**31) - 1, 2**63 - 1, 2**63, 1e308)
+NUMBERS = (-(2**31) - 1, 2**31 - 1, 2**31, 2**63 - 1, 2**63, 1e308)
 TIMES = ("0001-01-01T00:00:00", "0001-01-01T00:00:00+23:59", "9999-12-31T23:59:59.999999", "9999-12-31T23:59:59-23:59")
-TEXTS = (
-    "a\0b",
-    "😀",
-    "😀" * 255,
-    "x" * 37,
-    "x" * 65,
-    "x" * 256,
-    "x" * 1025,
-    "x" * 4097,
-    "x" * 70_000,
-    "😀" * 20_000,
-    "[" * 20_000,
-)
-IN_BODIES = (*NUMBERS, *map(str, NUMBERS), *TIMES, *TEXTS, *({text: "x"} for text in TEXTS[:6]), {"x": TEXTS[-2]})
+LENGTHS = (70_000, 65_535, 20_000, 4096, 1024, 255, 64, 36, 1)
+IN_BODIES = (
+    NUMBERS[::-1], (-(2**63), -(2**31) - 1), [str(number) for number in NUMBERS[::-1]], (2**31 - 1,), TIMES[:1],
+    TIMES[-1:], ("a\0b",), ({"a\0b": "x"},), ("[" * 20_000,), [{"x" * length: "😀" * length} for length in LENGTHS[4:]],
+    ["x" * length for length in LENGTHS[1:]], ["😀" * length for length in LENGTHS[2:]], ("x" * LENGTHS[0],),
+)  # fmt: skip
+"""Series of values, the most extreme first. A field gets the first of each series that its schema accepts."""
 IN_URLS = (
     *map(str, NUMBERS), "9" * 5000, "²", *map(quote, TIMES), "0001-01-01%2000:00:00", "9999-12-31%2023:59:59", "a%00b",
     "%ED%A0%80", "%FF", "%0D%0A%1B", quote("😀"), "x" * 300, "a%7B300%7D", f"gt:{2**63}", f"lt:{quote(TIMES[1])}",
@@ -108,11 +102,11 @@ def sender(resources: ExistingResources, caplog: pytest.LogCaptureFixture, monke
 
 
 def list_cases(target: Target) -> list[Case]:
-    """Return the service's operations at its oldest and newest microversion."""
+    """Return the service's operations at its oldest and newest microversion, without aliases."""
     return [
         Case(target, op, version)
         for version in target.versions for op in target.ops()
-        if not op.stream and (version is None or parse(version) in op.range)
+        if not op.stream and "os-volumes_boot" not in op.path and (version is None or parse(version) in op.range)
     ]  # fmt: skip
 
 
@@ -130,12 +124,15 @@ def get_schema(case: Case) -> dict[str, Any]:
 
 
 def iter_valid_bodies(case: Case, resources: ExistingResources) -> Iterator[tuple[FieldPath, Any, Any]]:
-    """Yield (field, value, body) for each extreme value that the schema accepts in a field."""
+    """Yield (field, value, body) for extreme values. An old version gets only the fields that it alone has."""
     schema = get_schema(case)
-    validator = Validator(schema)
+    validator, newest = Validator(schema), replace(case, version=case.target.versions[-1])
+    tested = set(iter_field_paths(get_schema(newest))) if newest != case and newest.number in case.op.range else ()
     for place in dict.fromkeys(iter_field_paths(schema)):
-        for value in IN_BODIES if schema else ():
-            if validator.is_valid(body := with_value(schema, place, value)):
+        for series in IN_BODIES if schema and place not in tested else ():
+            value = next((value for value in series if validator.is_valid(with_value(schema, place, value))), None)
+            if value is not None:
+                body = with_value(schema, place, value)
                 yield place, value, resources.complete(case, body, place) if place else body
 
 
@@ -175,6 +172,6 @@ def test_fields(target: Target, sender: Sender, resources: ExistingResources) ->
             status, document = sender.send(case, resources.get_path(case), body, place, value)
             if status == 202 and isinstance(document, dict) and "server" in document and not case.op.action:
                 resources.admin.request("DELETE", f"/servers/{document['server']['id']}")
-            elif status < 300 and case.op.path.startswith(("/servers/{id}/action", "/os-volumes_boot/")):
+            elif status < 300 and case.op.path.startswith("/servers/{id}/action"):
                 resources.replace_server()
     assert_no_faults(sender)

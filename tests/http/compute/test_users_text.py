@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 from urllib.parse import quote
 
 import pytest
 
+from tests.http.bad_input.list_requests import send_request
+from tests.http.bad_input.services import BY_NAME
 from tests.http.compute.cloud import ComputeClient
 
 
@@ -28,6 +31,13 @@ def test_a_null_character_in_a_body_is_refused(demo: ComputeClient, server: dict
     assert "locked_reason" in client.refused(400, "POST", f"{path}/action", {"lock": {"locked_reason": "a\0"}})
     assert "null character" in client.refused(400, "PUT", f"{path}/tags", {"tags": ["a\0"]})
     assert client.ok("PUT", f"{path}/tags", {"tags": [r"a\u0000"]}) == {"tags": [r"a\u0000"]}
+
+
+def test_a_text_that_mariadb_cannot_store_is_refused(admin: ComputeClient) -> None:
+    flavor = {"name": "long", "ram": 1, "vcpus": 1, "disk": 1, "description": "😀" * 16_384}
+    body = json.dumps({"flavor": flavor}, ensure_ascii=False).encode()
+    status, document, _ = send_request(admin, BY_NAME["compute"], "POST", "/flavors", body)
+    assert (status, "65535 bytes" in document["badRequest"]["message"]) == (400, True)
 
 
 @pytest.mark.parametrize("path", ["/servers?name=%5E(?!x)a", "/flavors?name=%5E(?!x)a"])

@@ -51,6 +51,13 @@ def test_no_connection_of_the_pool_is_503_until_there_is_one(narrow: Database, c
     assert ask(to, "GET", "/things").body == {"one": 1}
 
 
+def test_a_value_that_the_database_refuses_is_400() -> None:
+    def write(req: AnyRequest) -> None:
+        raise sa.exc.DataError("INSERT", (), ValueError("value too long"))
+
+    assert ask(app(Op("GET", "/things", write)), "GET", "/things").status == 400
+
+
 def test_a_statement_that_is_wrong_is_still_our_fault(narrow: Database) -> None:
     def read(req: AnyRequest) -> None:
         with narrow.read() as connection:
