@@ -81,7 +81,9 @@ def read_assignments(paths: Iterable[str]) -> list[Assignment]:
     for path in paths:
         parser = _Parser(path)
         try:
-            parser.parse(io.StringIO(text_files.read_text(os.path.expanduser(path), allow_bom=False), newline=None))
+            text = text_files.read_text(os.path.expanduser(path), allow_bom=False)
+            text_files.check_locale(path, text)
+            parser.parse(io.StringIO(text, newline=None))
         except text_files.FileInvalid as error:
             raise ConfigError(f"{error}.") from None
         except iniparser.ParseError as error:

@@ -197,8 +197,8 @@ class _Reviewer:
             path = read_value(self._values, key, self._assignments)
             if path and not (os.path.isfile(path) and os.access(path, os.R_OK)):
                 return "suspicious", f"{format_key(key)} names {path}, which is not a readable file."
-        if key in self._written and re.search(r"\s# ", self._written[key].value):
-            return "suspicious", f"The value of {format_key(key)} includes the # and what follows it."
+        if key in self._written and re.search(r"\s(#|; )", self._written[key].value):
+            return "suspicious", f"The value of {format_key(key)} includes what looks like a comment."
         return None
 
     def _find_library(self, key: str) -> str | None:

@@ -43,6 +43,7 @@ def apply_file(conf: Any, service: str) -> None:
     path = conf.log_config_append
     try:
         text = text_files.read_text(path, allow_bom=False)
+        text_files.check_locale(path, text)
     except text_files.FileInvalid as error:
         raise LoggingConfigInvalid(f"[DEFAULT] log_config_append cannot be used: {error}.") from None
     try:
@@ -71,6 +72,10 @@ def _explain(path: str, text: str, error: BaseException) -> text_files.FileInval
         return text_files.FileInvalid(path, error.errors[0][0], "the line has no = between an option and its value")
     if isinstance(error, configparser.DuplicateOptionError | configparser.DuplicateSectionError):
         return text_files.FileInvalid(path, error.lineno, "the line repeats an earlier section or option")
+    if isinstance(error, KeyError) and (missing := re.fullmatch("(formatter|handler|logger)_.*", str(error.args[0]))):
+        keys = re.search(rf"(?ms)^\[{missing[1]}s\].*?^keys", text)
+        line = text.count("\n", 0, keys.end()) + 1 if keys else None
+        return text_files.FileInvalid(path, line, f"the section [{missing[0]}] is missing")
     section = _find_section(error)
     header = re.search(rf"(?m)^\[{re.escape(section)}\]", text) if section else None
     line = text.count("\n", 0, header.start()) + 1 if header else None

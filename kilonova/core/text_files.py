@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import codecs
 import json as standard_json
+import locale
 import re
 from pathlib import Path
 from typing import Any
@@ -41,6 +42,15 @@ def read_text(path: str | Path, *, allow_bom: bool = True) -> str:
     if "\0" in text:  # UTF-16 without a byte order mark
         raise FileInvalid(path, text.count("\n", 0, text.index("\0")) + 1, "save the file as UTF-8")
     return text
+
+
+def check_locale(path: str | Path, text: str) -> None:
+    """Raise FileInvalid if a library, which reads the file in the encoding of the locale, could not decode its text."""
+    try:
+        text.encode().decode(encoding := locale.getpreferredencoding(False))
+    except UnicodeDecodeError as error:
+        cause = f"the locale's encoding {encoding} lacks a character in this line: set LC_ALL=C.UTF-8"
+        raise FileInvalid(path, error.object.count(b"\n", 0, error.start) + 1, cause) from None
 
 
 def read_json(path: str | Path) -> Any:

@@ -102,6 +102,7 @@ def _find_problems(text: str, defined: set[str], foreign: tuple[str, ...], kinds
 def _read_entries(version: Version) -> Iterator[_Entry]:
     path = version[0]
     text = text_files.read_text(path)
+    text_files.check_locale(path, text)
     try:
         yaml.safe_load(text)
         root = yaml.compose(text, yaml.SafeLoader)

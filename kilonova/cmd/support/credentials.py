@@ -126,6 +126,7 @@ def _check_syntax(paths: list[str]) -> None:
     for path in filter(os.path.exists, paths):
         try:
             (text_files.read_json if path.endswith(".json") else text_files.read_yaml)(path)
+            text_files.check_locale(path, text_files.read_text(path))
         except text_files.FileInvalid as error:
             raise CloudFileUnusable(path=error.location, reason=error.cause) from None
 

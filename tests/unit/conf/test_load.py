@@ -92,6 +92,13 @@ def test_a_value_may_have_several_lines(tmp_path):
     assert load([conf_file(tmp_path, '[pci]\nalias = {"name":\n  "a"}\n')]).pci.alias == ['{"name":\n"a"}']
 
 
+def test_a_character_that_the_locale_lacks_is_reported_with_its_line(tmp_path, monkeypatch):
+    file = conf_file(tmp_path, "[quota]\n# café\n")
+    monkeypatch.setattr("locale.getpreferredencoding", lambda _set: "ascii")
+    with pytest.raises(ConfigError, match=r"conf:2: the locale's encoding ascii lacks a character"):
+        load([file])
+
+
 def test_a_directory_is_no_file(tmp_path):
     with pytest.raises(ConfigError, match="is a directory"):
         load([tmp_path])

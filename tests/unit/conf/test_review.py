@@ -131,7 +131,7 @@ def test_harmless_options_share_a_line_and_others_have_their_own(write, caplog):
         ("[DEFAULT]\nquota = 1", "[DEFAULT] quota is unknown and has no effect."),
         ("[debug]\nvalue = 1\n[DEFAULT]\ndebug = true", "[debug] value is unknown and has no effect."),
         ("[DEFAULT]\nignored_options = libvirt.image_type", "did you mean [libvirt] images_type?"),
-        ("[api]\ndhcp_domain = local # ours", "includes the # and what follows it."),
+        ("[api]\ndhcp_domain = local # ours", "includes what looks like a comment."),
         ("[neutron]\ncafile = none.pem", "names none.pem, which is not a readable file."),
     ],
 )
