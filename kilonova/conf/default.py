@@ -104,7 +104,7 @@ OPTS = (
         default=60,
         min=0,
         help="Seconds that a guest has to shut down before it is powered off; 0 powers it off at once. The image"
-        " property os_shutdown_timeout takes precedence.",
+        " property os_shutdown_timeout takes precedence. Values above 500 count as 500.",
     ),
     cfg.IntOpt(
         "reclaim_instance_interval",
