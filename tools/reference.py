@@ -25,7 +25,7 @@ from kilonova.conf.config_files import format_key
 from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS, GENERATED
 from kilonova.conf.option_classes import HARMLESS, LIBRARIES, find_entry
 from kilonova.conf.unsupported_options import KEYS, STOPPING, WARNING, Unsupported
-from kilonova.core import states
+from kilonova.core import image_properties, states
 from kilonova.core.aliases import ALIASES, MOVED_MODULES
 from kilonova.core.metrics import Metric
 from kilonova.core.public_api import AREAS
@@ -35,6 +35,7 @@ from kilonova.http.versions import ALWAYS, Since, Versions, format_version
 from kilonova.lab.faults.kinds import KINDS, Parameter
 from kilonova.placement.app import OPS
 from kilonova.placement.policy import build_rules as placement_rules
+from kilonova.virt.libvirt import support_matrix
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
@@ -408,13 +409,20 @@ def _format_fault_parameter(row: Parameter) -> Row:
 
 
 def render_guest_hardware() -> Iterator[str]:
-    """Yield the lines of guest-hardware.md: the extra specs and image properties that the libvirt driver reads."""
+    """Yield the lines of guest-hardware.md: the support matrix of the libvirt driver."""
     yield "# Guest hardware"
     yield ""
-    yield "The domain XML that flavor extra specs (with a colon) and image properties produce in"
-    yield "[the libvirt driver](../deploy/libvirt-hosts.md)."
-    yield "Of two names, the first that is set counts. A server with an invalid value goes to ERROR, and its fault"
-    yield "lists the valid ones. [NUMA, pinning, huge pages and PCI](../admin/numa-and-pci.md) have their own page."
+    yield "The support matrix of [the libvirt driver](../deploy/libvirt-hosts.md): what it does with each flavor extra"
+    yield "spec (with a colon), image property and request field that concerns a guest's hardware."
+    yield ""
+    yield "- The API [validates image properties](../admin/images.md#image-properties) for every driver."
+    yield "- If a server needs an absent feature, or a value that is not listed here, it goes to ERROR and its fault"
+    yield "  says why. A rebuild that is refused keeps the old root disk. Simulated hosts make none of these checks."
+    yield "- Of two names, the first that is set counts, unless the row says otherwise."
+    yield "- [NUMA, pinning, huge pages and PCI](../admin/numa-and-pci.md) have their own page."
+    yield from ("", "## Absent features", "")
+    absent = ((row.feature, row.when, _format_names(row.names.split())) for row in support_matrix.ABSENT)
+    yield from render_table(("The driver lacks", "It refuses a server if", "Names"), absent)
     for title, rows, below in (
         ("Machine and devices", (*properties.COMBINED, *properties.DOMAIN_PROPERTIES), ""),
         ("Each local disk", properties.DISK_PROPERTIES, "devices/disk/"),
@@ -423,6 +431,20 @@ def render_guest_hardware() -> Iterator[str]:
         yield from ("", f"## {title}", "")
         head = ("Name", "Values", "Default", "Meaning", "In the domain")
         yield from render_table(head, (_format_guest_property(row, below) for row in rows))
+    for title, entries, column in (
+        ("Request fields", support_matrix.REQUEST_FIELDS, "Effect"),
+        ("Other extra specs and image properties", support_matrix.OTHER_EFFECTS, "Effect"),
+        ("Ignored, as by Nova's libvirt driver", support_matrix.IGNORED, "Reason"),
+    ):
+        yield from ("", f"## {title}", "")
+        yield from render_table(("Names", column), ((_format_names(row.names.split()), row.meaning) for row in entries))
+    yield from ("", "## Legacy names of image properties", "")
+    legacy = [(f"`{old}`", f"`{name}`") for name, old in image_properties.LEGACY_NAMES.items()]
+    legacy += [(f"`{name}`", f"`img_{name}`") for name in ("bdm_v2", "block_device_mapping", "mappings")]
+    legacy.append(
+        (f"`{image_properties.ADAPTER_TYPE}`", "`hw_disk_bus=ide` for `ide`; else `scsi` and `hw_scsi_model`")
+    )
+    yield from render_table(("Legacy name", "Counts as, unless that is set"), sorted(legacy))
 
 
 def _format_guest_property(row: properties.Property, below: str) -> Row:

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from kilonova.agent import guest_checks
 from kilonova.agent.claims import Claims
 from kilonova.bus import guest_commands
 from kilonova.bus.calls import DISK_KEPT, ConsoleText, GetConsoleOutput, Guest, Guests, ListGuests
@@ -82,17 +83,22 @@ class Command:
 
 
 def spawn(driver: Driver, claims: Claims, request: guest_commands.Spawn) -> Result:
-    """Create and start a guest. Return `power_state`, and `numa_topology` and `pci_devices` if it has any."""
+    """Create and start a guest. Return `power_state`, and `numa_topology` and `pci_devices` if it has any.
+
+    The result has `config_drive` if the host has added one.
+    """
     host = request.ticket.host
+    requested = guest_checks.prepare_new(driver, claims.settings, request.guest) if request.first else request.guest
     if request.replace and _exists(driver, host, request.guest.uuid):
         need(driver, Lifecycle).remove(host, request.guest.uuid, ())
     with (
-        claims.memory.claim(host, request.guest),
-        claims.claim(host, request.guest, request.limits, request.devices_from) as guest,
+        claims.memory.claim(host, requested),
+        claims.claim(host, requested, request.limits, request.devices_from) as guest,
     ):
         _mount_shares(driver, host, guest)
         started = need(driver, Lifecycle).start(host, guest, paused=request.paused)
-    return _build_spawn_result(started, guest)
+    added = {"config_drive": True} if guest.config_drive != request.guest.config_drive else {}
+    return _build_spawn_result(started, guest) | added
 
 
 def _exists(driver: Driver, host: str, server: str) -> bool:
@@ -131,7 +137,10 @@ def power(driver: Driver, claims: Claims, request: guest_commands.Power) -> Resu
         with claims.claim(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
             return _build_state_result(lifecycle.start(host, guest))
-    reached = lifecycle.power(host, server, request.state, request.timeout)
+    timeout = request.timeout
+    if request.state == "shutdown" and timeout:
+        timeout = guest_checks.get_shutdown_timeout(driver, claims.settings, host, server)
+    reached = lifecycle.power(host, server, request.state, timeout)
     for share in request.shares:
         need(driver, Shares).unmount(host, server, share)
     for disk in request.disks:
@@ -155,13 +164,18 @@ def _mark_existing(guest: GuestSpec) -> GuestSpec:
 def rebuild(driver: Driver, claims: Claims, request: guest_commands.Rebuild) -> Result:
     """Recreate a guest with a new root disk, and return the same fields as `spawn`.
 
-    An existing guest keeps its CPUs and devices. Raises DiskRemovalFailed if the old guest cannot be removed.
+    An existing guest keeps its CPUs and devices. Raises DiskRemovalFailed if the new guest is refused, or the old one
+    cannot be removed.
     """
     lifecycle, host = need(driver, Lifecycle), request.ticket.host
     with claims.claim(host, request.guest) as guest:
         try:
+            guest_checks.check_rebuild(driver, host, guest)
             with suppress(GuestNotFound):
-                lifecycle.power(host, guest.uuid, "shutdown", request.timeout)
+                timeout = request.timeout and guest_checks.get_shutdown_timeout(
+                    driver, claims.settings, host, guest.uuid
+                )
+                lifecycle.power(host, guest.uuid, "shutdown", timeout)
             lifecycle.remove(host, guest.uuid, request.disks, keep="ephemeral" if request.keep_ephemeral else "nothing")
         except (GuestFailed, GuestAborted) as error:
             raise DiskRemovalFailed(reason=error.text) from error
@@ -253,10 +267,12 @@ def crash_dump(driver: Driver, _claims: Claims, request: guest_commands.CrashDum
     return {}
 
 
-def change_device(driver: Driver, _claims: Claims, request: guest_commands.DeviceChange) -> Result:
+def change_device(driver: Driver, claims: Claims, request: guest_commands.DeviceChange) -> Result:
     """Attach a volume or interface to a guest, or detach it."""
     devices, ticket = need(driver, Devices), request.ticket
     changed = [item for item in (request.disk, request.vif) if item is not None]
+    if request.attach and request.disk is not None:
+        guest_checks.check_attach(driver, claims.settings, ticket.host, ticket.server, request.disk)
     for item in changed:
         if request.attach:
             devices.attach(ticket.host, ticket.server, item)

@@ -30,6 +30,7 @@ class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
     device: the name that the user sees, such as /dev/vdb.
     format: for a blank disk, "swap" or a file system.
     connection: the volume service's connection_info.
+    device_type: one of `core.image_properties.DEVICE_TYPES`, such as "cdrom".
     """
 
     source: str = "volume"
@@ -42,6 +43,7 @@ class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
     connection: dict[str, Any] | None = None
     tag: str | None = None
     format: str | None = None
+    device_type: str | None = None
 
     @property
     def connection_type(self) -> str:
@@ -130,6 +132,8 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     existing: the guest has run before, so a missing root disk is an error and must not be recreated.
     addresses: the bus addresses of the guest's devices. A driver that knows them sets them when it requests the config
         drive.
+    strict: every setting must be applied or refused; see `Server.strict_hardware`.
+    trusted_certs: the certificates against which the image must be verified. Set only for a build or a rebuild.
     """
 
     uuid: str
@@ -159,3 +163,5 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     existing: bool = False
     addresses: tuple[DeviceAddress, ...] = ()
     unmanaged_pci_devices: tuple[str, ...] = ()
+    strict: bool = False
+    trusted_certs: tuple[str, ...] = ()

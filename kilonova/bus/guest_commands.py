@@ -44,6 +44,7 @@ class Spawn(msgspec.Struct, frozen=True):
     limits: the scheduler's limits, which the claim of NUMA cells must respect.
     devices_from: for each PCI request, the resource providers claimed in Placement, if any.
     replace: an existing guest of this server on the host is stale and is removed first.
+    first: the server is new, so the host's options for new servers apply.
     """
 
     ticket: CommandId
@@ -52,6 +53,7 @@ class Spawn(msgspec.Struct, frozen=True):
     limits: dict[str, float] = {}
     devices_from: dict[str, list[str]] = {}
     replace: bool = False
+    first: bool = False
 
 
 class Destroy(msgspec.Struct, frozen=True):
@@ -64,7 +66,8 @@ class Destroy(msgspec.Struct, frozen=True):
 class Power(msgspec.Struct, frozen=True):
     """A command to bring a guest to a power state.
 
-    timeout: seconds allowed for a clean shutdown.
+    timeout: seconds allowed for a clean shutdown. Unless it is 0, the host's `shutdown_timeout` replaces it for the
+        state "shutdown".
     guest: for the state "running", the spec from which a stopped guest is started.
     shares, disks: for the state "shutdown", the shares to unmount and the disks to disconnect once the guest is off.
     if_there: succeed even if the guest does not exist.
@@ -98,7 +101,7 @@ class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
     disks: the disks as they are connected before the rebuild.
     keep_ephemeral: preserve the contents of ephemeral disks and swap.
     paused: leave the guest paused after it starts.
-    timeout: seconds allowed for a clean shutdown.
+    timeout: seconds allowed for a clean shutdown, as in `Power`.
     """
 
     ticket: CommandId

@@ -18,6 +18,7 @@ from kilonova.bus.guest_commands import CommandId, Power, guest_power, guest_reb
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.rebuild import RebuildParams, get_image_columns
 from kilonova.core import clock, states
+from kilonova.core.server import ServerExtra
 from kilonova.db.queries import block_devices, build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
@@ -127,9 +128,10 @@ def rebuild_guest(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
 
 
 def _build_rebuild_request(api: ApiContext, run: RebuildRun, ticket: CommandId) -> guest_commands.Rebuild:
+    extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     return guest_commands.Rebuild(
         ticket,
-        build_guest_spec(api, run),
+        msgspec.structs.replace(build_guest_spec(api, run), trusted_certs=tuple(extra.trusted_certs or ())),
         guest_spec.get_stored_disks(api, run),
         keep_ephemeral=run.params.preserve_ephemeral,
         paused=run.params.stopped or vif_plugging.should_start_paused(api, _get_vifs(run)),

@@ -143,11 +143,13 @@ class LibvirtDriver:
 
     connector = _wrap_call(volumes.get_connector)
 
+    validate = _wrap_call(lifecycle.validate)
     start = _wrap_change(lifecycle.start)
     remove = _wrap_change(lifecycle.remove)
     crash_dump = _wrap_call(power.crash_dump)
     power = _wrap_change(power.power)
     guest = _wrap_call(inventory.get_guest)
+    spec = _wrap_call(inventory.get_spec)
     guests = _wrap_call(inventory.list_guests)
 
     attach = _wrap_change(devices.attach)

@@ -17,6 +17,7 @@ class LibvirtSettings:
     my_ip: str | None = option("DEFAULT.my_ip")
     virt_type: str = option("libvirt.virt_type")
     connection_uri: str = option("libvirt.connection_uri")
+    shutdown_timeout: int = option("DEFAULT.shutdown_timeout")
 
     report_only: bool = option("reconcilers.report_only")
     image_cache_interval: int = option("image_cache.manager_interval")

@@ -64,15 +64,13 @@ _CPU_INFO: dict[str, Any] = {
     "features": [],
 }
 _SUPPORTED_INSTANCES = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
-_CAPABILITIES = frozenset({
-    "COMPUTE_ACCELERATORS", "COMPUTE_DEVICE_TAGGING", "COMPUTE_IMAGE_TYPE_AKI", "COMPUTE_IMAGE_TYPE_AMI",
-    "COMPUTE_IMAGE_TYPE_ARI", "COMPUTE_IMAGE_TYPE_ISO", "COMPUTE_IMAGE_TYPE_QCOW2", "COMPUTE_IMAGE_TYPE_RAW",
-    "COMPUTE_MEM_BACKING_FILE",
-    "COMPUTE_NET_ATTACH_INTERFACE", "COMPUTE_NET_ATTACH_INTERFACE_WITH_TAG", "COMPUTE_NET_VIF_MODEL_VIRTIO",
-    "COMPUTE_RESCUE_BFV",
-    "COMPUTE_STORAGE_BUS_VIRTIO", "COMPUTE_STORAGE_VIRTIO_FS", "COMPUTE_VOLUME_ATTACH",
-    "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_EXTEND", "COMPUTE_VOLUME_MULTI_ATTACH",
-})  # fmt: skip
+_CAPABILITIES = frozenset(f"COMPUTE_{name}" for name in (
+    "ACCELERATORS", "ADDRESS_SPACE_EMULATED", "ADDRESS_SPACE_PASSTHROUGH", "DEVICE_TAGGING", "IMAGE_TYPE_AKI",
+    "IMAGE_TYPE_AMI", "IMAGE_TYPE_ARI", "IMAGE_TYPE_ISO", "IMAGE_TYPE_QCOW2", "IMAGE_TYPE_RAW", "MEM_BACKING_FILE",
+    "NET_ATTACH_INTERFACE", "NET_ATTACH_INTERFACE_WITH_TAG", "NET_VIF_MODEL_VIRTIO", "REMOTE_MANAGED_PORTS",
+    "RESCUE_BFV", "SECURITY_STATELESS_FIRMWARE", "STORAGE_BUS_VIRTIO", "STORAGE_VIRTIO_FS", "TRUSTED_CERTS",
+    "VOLUME_ATTACH", "VOLUME_ATTACH_WITH_TAG", "VOLUME_EXTEND", "VOLUME_MULTI_ATTACH",
+))  # fmt: skip
 
 _NUMA_CAPABILITIES = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
 _DEFAULTS = SimulatedSettings()
@@ -234,6 +232,9 @@ class SimulatedDriver:
     def guests(self, host: str) -> Sequence[GuestState]:
         self._check_host(host)
         return [_to_guest_state(guest) for guest in self._store.list_guests(host)]
+
+    def spec(self, host: str, server: str) -> GuestSpec:
+        return self._get_guest(host, server).spec
 
     # -- resize and cold migration
 

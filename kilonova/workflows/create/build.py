@@ -99,7 +99,7 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
         Step(
             "spawn",
             agent_commands.while_agent_up(
-                command(guest_spawn, build=_build_spawn_request, host=_get_host, done=_store_topology),
+                command(guest_spawn, build=_build_spawn_request, host=_get_host, done=_store_result),
                 _get_host,
                 agent_commands.try_another_host,
             ),
@@ -225,6 +225,8 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> S
     vifs = run.state.vifs
     guest = build_guest(server, extra, vifs, run.state.disks, _decrypt_password(api, run))
     selection = _get_selection(run)
+    if extra.trusted_certs and server.strict_hardware:
+        guest = msgspec.structs.replace(guest, trusted_certs=tuple(extra.trusted_certs))
     if run.state.arqs:
         guest = msgspec.structs.replace(guest, accelerators=run.state.arqs)
     device_providers: dict[str, list[str]] = {}
@@ -238,6 +240,7 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> S
         paused=vif_plugging.should_start_paused(api, run.state.vifs),
         limits=selection.limits,
         devices_from=device_providers,
+        first=True,
     )
 
 
@@ -251,12 +254,17 @@ def _decrypt_password(api: ApiContext, run: BuildRun) -> str | None:
     return api.passwords.open(sealed) if sealed else run.params.password
 
 
-def _store_topology(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[BuildState]:
-    """Store the NUMA cells and PCI devices that the host has dedicated to the guest."""
-    topology = result.get("numa_topology")
-    if not topology:
-        return Done()
-    return Done(write=lambda connection: servers.set_topology(connection, run.subject, topology))
+def _store_result(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[BuildState]:
+    """Store what the host has given the guest: NUMA cells, PCI devices, and a config drive that was not requested."""
+    topology, added_drive = result.get("numa_topology"), result.get("config_drive")
+
+    def write(connection: Connection) -> None:
+        if topology:
+            servers.set_topology(connection, run.subject, topology)
+        if added_drive:
+            _update_server(connection, run.subject, {"config_drive": True})
+
+    return Done(write=write) if topology or added_drive else Done()
 
 
 def _get_host(run: BuildRun) -> str:

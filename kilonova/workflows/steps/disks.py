@@ -161,6 +161,7 @@ def to_disk(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Di
         connection=stored if attachment is None else attachment.get("connection_info"),
         tag=device.tag,
         format=device.guest_format,
+        device_type=device.device_type,
     )
 
 

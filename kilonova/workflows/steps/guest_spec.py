@@ -61,6 +61,7 @@ def build_guest(
         key_data=server.key_data,
         config_drive=server.config_drive,
         pci_requests=from_json(extra.pci_requests) if extra.pci_requests else (),
+        strict=server.strict_hardware,
     )
 
 

@@ -8,7 +8,8 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
-from kilonova.core.numa import cpus
+from kilonova.core.numa import cpu_topology, cpus
+from kilonova.core.numa.guest_topology import TopologyInvalid
 from kilonova.core.numa.serialization import load_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.virt.driver import GuestAborted
@@ -50,6 +51,9 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
     domain.append(build_cpu_model(settings))
     for row, count in zip(properties.TOPOLOGY, _choose_topology(spec, claimed), strict=True):
         put(domain, row.becomes, count)
+    properties.apply([properties.ADDRESS_MODE], spec, domain)
+    if properties.ADDRESS_MODE.get_value(spec) == "emulate":
+        properties.apply([properties.ADDRESS_BITS], spec, domain)
     if claimed:
         for cell in claimed.cells:
             _add_cell(domain, cell)
@@ -58,18 +62,30 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
 
 
 def _choose_topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:
-    """Choose (sockets, cores, threads) within the limits: the closest to the preferred counts, then most sockets."""
-    preferred = [row.get_value(spec) for row in properties.TOPOLOGY]
-    limits = [row.get_value(spec) or spec.vcpus for row in properties.TOPOLOGY_LIMITS]
+    """Choose (sockets, cores, threads) within the limits.
+
+    The closest to the preferred counts wins, then the one with the fewest threads, then with the most sockets.
+    """
+    preferred, limits = _get_constraints(spec)
     if claimed and not any(preferred):
         threads = min((core.bit_count() for cell in claimed.cells for core in cell.siblings), default=1)
-        preferred = [len(claimed.cells), None, threads]
+        preferred = (len(claimed.cells), 0, threads)
     divisors = [count for count in range(1, spec.vcpus + 1) if spec.vcpus % count == 0]
     shapes = [(a, b, spec.vcpus // (a * b)) for a in divisors for b in divisors if a * b in divisors]
     allowed = [shape for shape in shapes if all(map(le, shape, limits))]
     if not allowed:
-        raise GuestAborted(reason=f"{spec.vcpus} CPUs do not fit the limits of sockets, cores and threads, {limits}.")
-    return max(allowed, key=lambda shape: (sum(map(eq, shape, preferred)), shape))
+        raise GuestAborted(reason=f"{spec.vcpus} CPUs do not fit the limits of sockets, cores and threads.")
+    return max(allowed, key=lambda shape: (sum(map(eq, shape, preferred)), -shape[2] if spec.strict else 0, shape))
+
+
+def _get_constraints(spec: GuestSpec) -> tuple[cpu_topology.Counts, cpu_topology.Counts]:
+    if not spec.strict:  # earlier releases took each number from the flavor, else from the image
+        preferred = tuple(row.get_value(spec) or 0 for row in properties.TOPOLOGY)
+        return preferred, tuple(row.get_value(spec) or spec.vcpus for row in properties.TOPOLOGY_LIMITS)
+    try:
+        return cpu_topology.get_constraints(spec.flavor.get("extra_specs") or {}, spec.image.properties)
+    except TopologyInvalid as error:
+        raise GuestAborted(reason=error.text) from None
 
 
 def _add_cell(domain: ET.Element, cell: GuestCell) -> None:

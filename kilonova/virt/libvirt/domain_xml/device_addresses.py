@@ -26,7 +26,7 @@ def read_addresses(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, 
 
 def _find_disk_element(domain: ET.Element, spec: GuestSpec, disk: Disk) -> ET.Element | None:
     if disk.volume_id:
-        return domain.find(f"devices/disk[serial='{disk.volume_id}']")
+        return domains.find_volume(domain, disk.volume_id)
     targets = {Path(file).name: target for file, target in domains.get_disk_files(domain).items()}
     return domain.find(f"devices/disk/target[@dev='{targets.get(disks.get_file_name(spec, disk))}']/..")
 

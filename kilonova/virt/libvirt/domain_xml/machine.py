@@ -19,6 +19,7 @@ DIRECT_BOOT: Final = {"kernel": "os/kernel", "ramdisk": "os/initrd"}
 """The drive roles of direct kernel boot, and the XPath of each in a domain."""
 
 _PCIE_PORTS: Final = 16
+_HIDDEN_VENDOR: Final = "1234567890ab"
 _PRODUCT: Final = "OpenStack Compute"  # cloud-init looks for the metadata service only on products that it knows
 
 
@@ -45,7 +46,8 @@ def is_q35(host: Hypervisor, spec: GuestSpec) -> bool:
 
 def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
     """Add the machine type, firmware, kernel, SMBIOS and clock elements to the domain."""
-    add(domain, "os/type", "hvm", arch=ARCHITECTURE, machine=choose_machine_type(host, spec))
+    architecture = properties.ARCHITECTURE.get_value(spec) if spec.strict else ARCHITECTURE
+    add(domain, "os/type", "hvm", arch=architecture, machine=choose_machine_type(host, spec))
     add(domain, "features/acpi")
     add(domain, "features/apic")
     if host.settings.emulated:
@@ -81,7 +83,13 @@ def _add_kernel(domain: ET.Element, spec: GuestSpec, drives: Sequence[Drive]) ->
     for drive in drives:
         if drive.role in DIRECT_BOOT:
             put(domain, DIRECT_BOOT[drive.role], drive.source)
-            properties.apply([properties.COMMAND_LINE], spec, domain)
+            put(domain, properties.COMMAND_LINE.becomes, _get_command_line(spec))
+
+
+def _get_command_line(spec: GuestSpec) -> str:
+    bus = next((disk.bus for disk in spec.disks if disk.boot_index == 0), None) or properties.DISK_BUS.get_value(spec)
+    root = "vda" if bus == "virtio" else "sda"
+    return properties.COMMAND_LINE.get_value(spec) or f"root=/dev/{root} console=tty0 console=ttyS0"
 
 
 def _add_smbios(domain: ET.Element, spec: GuestSpec) -> None:
@@ -104,3 +112,5 @@ def _add_clock(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
         for enlightenment in ("relaxed", "vapic", "vpindex", "synic", "stimer"):
             add(hyperv, enlightenment, state="on")
         add(hyperv, "spinlocks", state="on", retries=8191)
+        if any(row.get_value(spec) for row in properties.HIDE_HYPERVISOR):
+            add(hyperv, "vendor_id", state="on", value=_HIDDEN_VENDOR)

@@ -18,10 +18,11 @@ _PCI_PARTS: Final = ("domain", "bus", "slot", "function")
 
 def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, serial_port: int | None) -> None:
     """Add console, video, input, TPM and passthrough devices to a domain that has its disks and interfaces."""
-    _add_serial_port(domain, host, spec, serial_port)
+    _add_serial_ports(domain, host, spec, serial_port)
     _add_graphics(domain, host, spec)
     _add_video(domain, spec)
     _add_input(domain, host, spec)
+    _add_usb_redirection(domain, host, spec)
     _add_usb_controller(domain, spec)
     _add_virtio_services(domain, host, spec)
     _add_tpm(domain, host, spec)
@@ -29,13 +30,16 @@ def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, seria
     _add_pci_devices(domain, spec)
 
 
-def _add_serial_port(domain: ET.Element, host: Hypervisor, spec: GuestSpec, port: int | None) -> None:
+def _add_serial_ports(domain: ET.Element, host: Hypervisor, spec: GuestSpec, port: int | None) -> None:
     serial = add(domain, "devices/serial", type="unix" if host.socket_dir else "tcp" if port else "pty")
     if host.socket_dir:
         add(serial, "source", mode="bind", path=host.get_console_socket(spec.uuid, "serial"))
     elif port:
         add(serial, "source", mode="bind", host=host.settings.serial_address, service=port)
     add(serial, "log", file=host.get_directory(spec.uuid).console_log, append="on")
+    count = next(filter(None, (row.get_value(spec) for row in properties.SERIAL_PORTS)), 1)
+    for _ in range(1, count):
+        add(domain, "devices/serial", type="pty")
 
 
 def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
@@ -55,9 +59,11 @@ def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None
 def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
     properties.apply([properties.VIDEO_MODEL], spec, domain)
     requested, limit = properties.VIDEO_RAM.get_value(spec), properties.VIDEO_RAM_LIMIT.get_value(spec)
-    if requested and limit:
-        if requested > limit:
-            raise GuestAborted(reason=f"The image asks for {requested} MiB of video memory; the flavor allows {limit}.")
+    if requested and (limit or spec.strict):
+        if requested > (limit := limit or 0):
+            raise GuestAborted(
+                reason=f"hw_video_ram is {requested} MiB, but the flavor's hw_video:ram_max_mb allows {limit}."
+            )
         put(domain, properties.VIDEO_RAM.becomes, requested * 1024)
 
 
@@ -69,13 +75,18 @@ def _add_input(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
         add(domain, "devices/input", type="tablet", bus=bus)
 
 
+def _add_usb_redirection(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    count = properties.REDIRECTED_USB.get_value(spec) or 0
+    if count and spec.strict and not host.settings.spice_enabled:
+        raise GuestFailed(reason="Redirected USB ports need a SPICE console, which the host does not offer.")
+    for _ in range(count if host.settings.spice_enabled else 0):
+        add(domain, properties.REDIRECTED_USB.becomes, bus="usb", type="spicevmc")
+
+
 def _add_usb_controller(domain: ET.Element, spec: GuestSpec) -> None:
     needed = any("usb" in (element.get("bus"), element.get("model")) for element in domain.iterfind("devices//*"))
-    put(
-        domain,
-        properties.USB_MODEL.becomes,
-        properties.USB_MODEL.get_value(spec) or ("qemu-xhci" if needed else "none"),
-    )
+    model = properties.USB_MODEL.get_value(spec) or "none"
+    put(domain, properties.USB_MODEL.becomes, "qemu-xhci" if needed and model == "none" else model)
 
 
 def _add_virtio_services(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any
 
-_TRUE: Final = ("1", "t", "true", "on", "y", "yes")
-_FALSE: Final = ("0", "f", "false", "off", "n", "no")
+from kilonova.core.image_properties import is_true
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +38,7 @@ def flag(true: Any = True, false: Any = False) -> Values:
 
     true, false: the texts to write into the domain XML for each case.
     """
-    words = dict.fromkeys(_TRUE, true) | dict.fromkeys(_FALSE, false)
-    return Values("true, false", lambda text: words[text.lower()], {"true": true, "false": false})
+    return Values("true, false", lambda text: true if is_true(text) else false, {"true": true, "false": false})
 
 
 def number(least: int = 0, most: int | None = None) -> Values:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from string import ascii_lowercase
-from typing import Final
+from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
@@ -14,6 +14,7 @@ from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.domain_xml.machine import DIRECT_BOOT, is_q35
+from kilonova.virt.libvirt.guest.domains import USER_ALIAS_PREFIX
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import lookup
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
@@ -23,6 +24,9 @@ _MAX_SLOTS: Final = {"ide": 4, "fdc": 2}
 _LETTERS: Final = tuple(first + last for first in ("", *ascii_lowercase) for last in ascii_lowercase)
 _DEVICE_PREFIX: Final = re.compile(r"^(/dev/)?(x?v|s|h)d")
 _VIRTIO_SCSI: Final = "virtio-scsi"
+_FEW_LUNS: Final = ("vmpvscsi", "lsisas1068")  # QEMU refuses the LUN numbers that libvirt would choose for them
+_OTHER_HYPERVISORS: Final = ("xen", "lxc", "uml")
+_QOS_SPEC: Final = re.compile(r"(read|write|total)_(bytes|iops)_sec(_max)?|size_iops_sec")
 
 
 def add_disks(devices: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
@@ -55,11 +59,12 @@ def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
 def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
     """Build a <disk> element whose target name is not in `taken`.
 
-    Raises GuestAborted if its bus has no free slot.
+    Raises GuestAborted if its bus has no free slot, or does not suit its device type.
     """
-    settings, bus = host.settings, _choose_bus(host, spec, drive)
+    device = _choose_device(spec, drive)
+    settings, bus = host.settings, _choose_bus(host, spec, drive, device)
     slot = _find_free_slot(drive, bus, taken)
-    element = ET.Element("disk", type=drive.type, device=drive.device)
+    element = ET.Element("disk", type=drive.type, device=device)
     cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # caches are per host
     cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
@@ -67,14 +72,34 @@ def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collectio
     add(element, "target", dev=_PREFIXES[bus] + _LETTERS[slot], bus=bus)
     if bus == "scsi" and properties.SCSI_MODEL.get_value(spec) in (None, _VIRTIO_SCSI):
         add(element, "address", type="drive", controller=0, unit=slot)  # else libvirt adds a controller per 7 disks
-    if drive.device == "cdrom" or (drive.read_only and (drive.role != "config" or bus not in ("ide", "sata"))):
+    elif bus == "scsi" and spec.strict and properties.SCSI_MODEL.get_value(spec) in _FEW_LUNS:
+        add(element, "address", type="drive", controller=0, target=slot, unit=0)
+    if device == "cdrom" or (drive.read_only and (drive.role != "config" or bus not in ("ide", "sata"))):
         add(element, "readonly")  # IDE and SATA have no read-only disks
     if drive.shareable:
         add(element, "shareable")
-    put(element, "serial", drive.disk.volume_id)
+    if device in ("lun", "floppy") and drive.disk.volume_id:
+        add(element, "alias", name=f"{USER_ALIAS_PREFIX}{drive.disk.volume_id}")
+    else:
+        put(element, "serial", drive.disk.volume_id)
     if drive.disk.volume_id is None:
         properties.apply(properties.DISK_PROPERTIES, spec, element)
+    elif spec.strict:
+        _add_volume_tuning(element, drive.disk.connection_data)
     return element
+
+
+def _add_volume_tuning(element: ET.Element, data: Mapping[str, Any]) -> None:
+    """Add the front-end QoS limits, block sizes and discard support from a volume's connection_info."""
+    for name, limit in (data.get("qos_specs") or {}).items():
+        if _QOS_SPEC.fullmatch(name):
+            if not str(limit).isdecimal():
+                raise GuestAborted(reason=f"The volume's QoS spec {name} is {limit!r}; it must be a number.")
+            put(element, f"iotune/{name}", limit)
+    for name in ("logical_block_size", "physical_block_size") if element.get("device") == "disk" else ():
+        put(element, f"blockio/@{name}", data.get(name))
+    if data.get("discard") is True:
+        put(element, "driver/@discard", "unmap")
 
 
 def _add_source(element: ET.Element, drive: Drive) -> None:
@@ -87,13 +112,37 @@ def _add_source(element: ET.Element, drive: Drive) -> None:
         add(add(source, "auth", username=user), "secret", type=kind, uuid=secret)
 
 
-def _choose_bus(host: Hypervisor, spec: GuestSpec, drive: Drive) -> str:
-    q35 = is_q35(host, spec)
-    default_buses = {"cdrom": properties.CDROM_BUS.get_value(spec) or ("scsi" if q35 else "ide"), "floppy": "fdc"}
-    bus: str = drive.disk.bus or default_buses.get(drive.device) or properties.DISK_BUS.get_value(spec)
-    if bus not in _PREFIXES or (bus == "ide" and q35):
+def _choose_device(spec: GuestSpec, drive: Drive) -> str:
+    disk, device = drive.disk, drive.device
+    if spec.strict and device == "disk":
+        from_iso = disk.boot_index == 0 and disk.image_id and spec.image.properties.get("disk_format") == "iso"
+        device = "cdrom" if from_iso else disk.device_type or device
+    if device == "lun" and drive.type != "block":
+        raise GuestAborted(reason="Only a volume that is a block device on the host can have the device type lun.")
+    return "disk" if device == "fs" else device
+
+
+def _choose_bus(host: Hypervisor, spec: GuestSpec, drive: Drive, device: str) -> str:
+    q35, bus = is_q35(host, spec), drive.disk.bus
+    if bus in _OTHER_HYPERVISORS or (bus == "virtio" and device == "cdrom" and drive.disk.boot_index == 0):
+        bus = None  # clients name the bus of the root disk without regard to the image's format
+    if device == "cdrom":
+        bus = bus or properties.CDROM_BUS.get_value(spec) or ("scsi" if q35 else "ide")
+        suitable = bus in properties.CDROM_BUS.values.choices
+    elif device == "floppy":
+        bus = bus or properties.FLOPPY_BUS.get_value(spec)
+        suitable = bus == "fdc"
+    elif device == "lun":
+        bus = bus or "scsi"
+        suitable = bus == "scsi"
+    else:
+        bus = bus or properties.DISK_BUS.get_value(spec)
+        suitable = bus in properties.DISK_BUS.values.choices
+    if not suitable:
+        raise GuestAborted(reason=f"A device of the type {device} cannot be on the disk bus {bus!r}.")
+    if bus == "ide" and q35:
         raise GuestAborted(reason=f"The guest's machine type has no disk bus {bus!r}.")
-    return bus
+    return str(bus)
 
 
 def _get_requested_slot(drive: Drive) -> int | None:

@@ -127,7 +127,7 @@ def _find(domain: Domain, device: Device, *, inactive: bool = False) -> str | No
     """Return the XML of a device in the live domain or, if `inactive`, in its persistent definition."""
     xml = domains.read_xml(domain, inactive=inactive)
     if isinstance(device, Disk):
-        element = xml.find(f"devices/disk[serial='{device.volume_id}']")
+        element = domains.find_volume(xml, device.volume_id)
     else:  # the caller may know only the id of a port that was deleted
         vif = next((vif for vif in domains.read_record(domain).spec.vifs if vif.id == device.id), device)
         element = interfaces.find_element(xml, vif)

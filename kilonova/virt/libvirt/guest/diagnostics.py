@@ -53,7 +53,7 @@ def get_diagnostics(host: Hypervisor, server: str) -> Diagnostics:
 
 def _get_disk_stats(stats: Stats, disk: ET.Element) -> DiskUse:
     target = next(disk.iterfind("target")).attrib["dev"]
-    return DiskUse(volume_id=disk.findtext("serial"), **_get_counters(stats, "block", target, _DISK))
+    return DiskUse(volume_id=domains.get_volume_id(disk), **_get_counters(stats, "block", target, _DISK))
 
 
 def _get_counters(stats: Stats, group: str, device: str, fields: Mapping[str, str]) -> dict[str, Any]:

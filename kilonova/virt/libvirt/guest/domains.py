@@ -18,6 +18,7 @@ from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
+USER_ALIAS_PREFIX: Final = "ua-"
 _POLL_SECONDS: Final = 0.1
 
 
@@ -101,6 +102,19 @@ def get_affect_flags(domain: Domain) -> int:
 def read_xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
     """Return the parsed XML of the live domain or, if `inactive`, of its persistent definition."""
     return ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE if inactive else 0))
+
+
+def get_volume_id(disk: ET.Element) -> str | None:
+    """Return the volume id of a <disk>: its serial number, or its alias if it is a LUN or floppy, which have none."""
+    alias = next((element.attrib["name"] for element in disk.iterfind("alias")), "")
+    return alias.removeprefix(USER_ALIAS_PREFIX) if alias.startswith(USER_ALIAS_PREFIX) else disk.findtext("serial")
+
+
+def find_volume(domain: ET.Element, volume_id: str | None) -> ET.Element | None:
+    """Return the <disk> of a volume in a domain's XML."""
+    return next(
+        (disk for disk in domain.iterfind("devices/disk") if volume_id and get_volume_id(disk) == volume_id), None
+    )
 
 
 def get_disk_files(domain: ET.Element) -> dict[Path, str]:

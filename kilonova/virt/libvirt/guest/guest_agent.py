@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from kilonova.core import states
+from kilonova.core.image_properties import get_value, is_true
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains
@@ -27,7 +28,7 @@ def set_password(host: Hypervisor, server: str, password: str) -> None:
     """Set the guest's admin password. The image property os_admin_user overrides the user name."""
     domain = domains.get(host, server)
     image = domains.read_record(domain).spec.image.properties
-    user = image.get("os_admin_user") or ("Administrator" if image.get("os_type") == "windows" else "root")
+    user = image.get("os_admin_user") or ("Administrator" if get_value(image, "os_type") == "windows" else "root")
     with _use_agent(domain):
         domain.setUserPassword(user, password)
 
@@ -48,7 +49,7 @@ def freeze_file_systems(domain: Domain) -> Iterator[None]:
             _freeze(domain)
         except GuestUnharmed as error:
             required = domains.read_record(domain).spec.image.properties.get("os_require_quiesce")
-            if str(required).lower() in ("yes", "true", "1") and domains.get_power_state(domain) == states.RUNNING:
+            if is_true(required) and domains.get_power_state(domain) == states.RUNNING:
                 raise
             LOG.debug("Guest %s is not frozen: %s", domain.UUIDString(), error.text)
         yield

@@ -20,7 +20,7 @@ from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.core import states
 from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import GuestFailed, GuestState, Keep
-from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
 from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.guest.domain_metadata import Record
@@ -63,6 +63,14 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
     return started
 
 
+def validate(host: Hypervisor, guest: GuestSpec) -> None:
+    """Raise GuestAborted or GuestFailed if the guest's flavor or image is refused. Changes nothing."""
+    support_matrix.check(guest)
+    if not guest.strict:  # only the image is new
+        support_matrix.check(replace(guest, strict=True, flavor={}, vifs=(), disks=(), accelerators=()))
+    domain.build_domain_xml(host, Record.from_spec(guest), (), cells=resources.get_cells(host))
+
+
 def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
     """Remove a guest's domain, connections and share mounts, and the local disks that `keep` does not name."""
     if domains.is_foreign(host, server):
@@ -81,6 +89,7 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
 
 def define(host: Hypervisor, spec: GuestSpec) -> Domain:
     """Create a guest's missing disks, connect its volumes, and define its domain without starting it."""
+    support_matrix.check(spec)
     drives = prepare_drives(host, spec)
     domain = define_domain(host, Record.from_spec(spec), drives)
     if spec.config_drive:

@@ -10,6 +10,7 @@ from typing import Final
 
 from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotRunning, GuestState, GuestUnharmed, PowerTarget
+from kilonova.virt.guest_specs import get_shutdown_timeout
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -17,7 +18,6 @@ from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage import volumes
 
 _POWER_BUTTON_INTERVAL: Final = 2.0  # seconds: a guest that is still booting does not notice its power button
-_MAX_SHUTDOWN_TIMEOUT: Final = 500  # seconds that an image may ask for; workflows wait 600
 
 
 def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> GuestState:
@@ -48,7 +48,7 @@ def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
         return domains.get_power_state(now) != states.RUNNING
 
     if timeout and domains.get_power_state(domain) == states.RUNNING:
-        deadline = clock.monotonic() + _get_shutdown_timeout(domain, timeout)
+        deadline = clock.monotonic() + get_shutdown_timeout(domains.read_record(domain).spec, timeout)
         while not ended() and (remaining := deadline - clock.monotonic()) > 0:
             with suppress(libvirt.libvirtError):  # `ended` finds out why
                 domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
@@ -65,11 +65,6 @@ def crash_dump(host: Hypervisor, server: str) -> None:
 
 def _is_destroyed(domain: Domain) -> bool:
     return bool(domain.state() == [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED])
-
-
-def _get_shutdown_timeout(domain: Domain, default: int) -> int:
-    requested = str(domains.read_record(domain).spec.image.properties.get("os_shutdown_timeout", ""))
-    return min(int(requested), _MAX_SHUTDOWN_TIMEOUT) if requested.isdecimal() else default
 
 
 def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
@@ -90,7 +85,8 @@ def _reconnect_volumes(host: Hypervisor, domain: Domain) -> None:
     """Reconnect the volumes whose devices are missing, as they are after a reboot of the host."""
     spec, defined = domains.read_record(domain).spec, domains.read_xml(domain)
     for disk in spec.disks:
-        for source in defined.iterfind(f"devices/disk[serial='{disk.volume_id}']/source"):
+        element = domains.find_volume(defined, disk.volume_id)
+        for source in () if element is None else element.iterfind("source"):
             if (path := source.get("dev") or source.get("file")) and not Path(path).exists():
                 volumes.connect(host, spec.uuid, disk)
 

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Final
 
 from msgspec.structs import replace
 
-from kilonova.bus.guest import GuestSpec, Image
-from kilonova.virt.driver import GuestState, GuestUnharmed
+from kilonova.bus.guest import Disk, GuestSpec, Image
+from kilonova.core import image_properties
+from kilonova.virt.driver import GuestAborted, GuestFailed, GuestState, GuestUnharmed
+from kilonova.virt.guest_specs import get_shutdown_timeout
 from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.guest import domains, lifecycle, power
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain
 from kilonova.virt.libvirt.storage import disks, guest_files
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
-
-_SHUTDOWN_SECONDS: Final = 60
 
 
 def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
@@ -24,6 +25,13 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
     domain, directory = domains.find(host, guest.uuid), host.get_directory(guest.uuid)
     disks.require_root(guest, directory)
     if domain is None or domains.read_record(domain).rescue_image != with_image.id:
+        spec = guest if device or bus or not guest.strict else _with_hardware_of(guest, with_image)
+        try:
+            lifecycle.build_xml(
+                host, Record.from_spec(spec), [_set_rescue_device(Drive("rescue", "", disk=Disk("image")), device, bus)]
+            )
+        except (GuestAborted, GuestFailed) as error:
+            raise GuestUnharmed(reason=error.details["reason"]) from error
         with errors.translate(guest.uuid, GuestUnharmed):
             directory.claim(host.name)
             directory.delete_files(guest_files.RESCUE_FILES)
@@ -32,10 +40,10 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
                 for drive in disks.prepare_rescue(host, guest, with_image, directory)
             ]
         if domain is not None:
-            power.shut_down(host, domain, _SHUTDOWN_SECONDS)
+            _shut_down(host, domain, guest)
         replaced = {"kernel", "ramdisk", *(drive.role for drive in drives)}
         drives += [drive for drive in lifecycle.prepare_drives(host, guest) if drive.role not in replaced]
-        domain = lifecycle.define_domain(host, Record.from_spec(guest, with_image.id), drives)
+        domain = lifecycle.define_domain(host, Record.from_spec(spec, with_image.id), drives)
     return lifecycle.launch(host, domain)
 
 
@@ -46,12 +54,24 @@ def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
     """
     domain, directory = domains.get(host, guest.uuid), host.get_directory(guest.uuid)
     if domains.read_record(domain).rescue_image is not None:
-        power.shut_down(host, domain, _SHUTDOWN_SECONDS)  # so that the repairs are written to the disk
+        _shut_down(host, domain, guest)  # so that the repairs are written to the disk
     elif not any(directory.path.glob(guest_files.RESCUE_FILES)):
         return domains.get_state(domain)
     started = lifecycle.start(host, guest)
     directory.delete_files(guest_files.RESCUE_FILES)
     return started
+
+
+def _shut_down(host: Hypervisor, domain: Domain, guest: GuestSpec) -> None:
+    power.shut_down(host, domain, get_shutdown_timeout(guest, host.settings.shutdown_timeout))
+
+
+def _with_hardware_of(guest: GuestSpec, image: Image) -> GuestSpec:
+    """Return the guest with the firmware and the device models that the system in another image needs."""
+    names = [name for row in properties.NEEDED_TO_BOOT for name in row.names.split() if ":" not in name]
+    values = {name: image_properties.get_value(image.properties, name) for name in names}
+    merged = guest.image.properties | values | {"architecture": None, image_properties.ADAPTER_TYPE: None}
+    return replace(guest, image=Image(guest.image.id, {name: v for name, v in merged.items() if v is not None}))
 
 
 def _set_rescue_device(drive: Drive, device: str | None, bus: str | None) -> Drive:

@@ -21,6 +21,11 @@ def get_guest(host: Hypervisor, server: str) -> GuestState:
     return domains.get_state(domains.get(host, server))
 
 
+def get_spec(host: Hypervisor, server: str) -> GuestSpec:
+    """Return the spec in a guest's domain. Raises GuestNotFound."""
+    return domains.read_record(domains.get(host, server)).spec
+
+
 def list_guests(host: Hypervisor) -> Sequence[GuestState]:
     """List the guests of a host.
 

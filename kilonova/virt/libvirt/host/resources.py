@@ -104,7 +104,7 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
         vcpus=vcpus,
         memory_mb=memory_mb,
         cells=tuple(hardware.scale_cell(cell, memory_mb / total_mb) for cell in hardware.parse_cells(host_caps)),
-        capabilities=traits.get_compute_traits(host.settings, domain_caps),
+        capabilities=traits.get_compute_traits(host.settings, domain_caps, connection.getVersion()),
         traits=traits.get_cpu_traits(_get_guest_cpu_flags(host, domain_caps)),
     )
 

@@ -40,8 +40,9 @@ _TPM_CAPABILITY_PATHS: Final = {
     "SECURITY_TPM_2_0": "devices/tpm/enum[@name='backendModel'][value='emulator']",
     "SECURITY_TPM_TIS": "devices/tpm/enum[@name='model'][value='tpm-tis']",
     "SECURITY_TPM_CRB": "devices/tpm/enum[@name='model'][value='tpm-crb']",
-    "SECURITY_TPM_SECRET_SECURITY_USER": "devices/tpm",  # the scheduler asks for it where a flavor names no other
+    "SECURITY_TPM_SECRET_SECURITY_USER": "devices/tpm",  # the scheduler asks for it if a flavor names no policy
 }
+_QEMU_WITH_IGB: Final = 8_000_000
 _CPU: Final = "HW_CPU_X86_"
 _FLAG_OF_TRAIT: Final = {
     "AESNI": "aes", "BMI": "bmi1", "CLMUL": "pclmuldq", "FMA3": "fma", "SHA": "sha-ni", "SSE3": "pni", "TSX": "rtm",
@@ -50,11 +51,13 @@ _FLAG_OF_TRAIT: Final = {
 }  # fmt: skip
 
 
-def get_compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element) -> frozenset[str]:
+def get_compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element, qemu_version: int) -> frozenset[str]:
     """Return the COMPUTE_* traits that the driver supports on a host, given its domain capabilities."""
     paths = _CAPABILITY_PATHS | (_TPM_CAPABILITY_PATHS if settings.swtpm_enabled else {})
     names = [*_ALWAYS, *(name for name, path in paths.items() if domain_capabilities.find(path) is not None)]
     names += [f"{prefix}_{choice}" for prefix, row in _CHOICE_TRAITS.items() for choice in row.values.choices]
+    if qemu_version < _QEMU_WITH_IGB:
+        names.remove("NET_VIF_MODEL_igb")
     if settings.cpu_mode == "host-passthrough":
         names.append("ADDRESS_SPACE_PASSTHROUGH")
     return frozenset(f"COMPUTE_{name.upper().replace('-', '_')}" for name in names) & set(os_traits.get_traits())

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from kilonova.virt.libvirt.guest.domains import get_volume_id
 from kilonova.virt.live_migration import CannotMigrate
 
 
@@ -18,16 +19,21 @@ from kilonova.virt.live_migration import CannotMigrate
 class _Device:
     """A device type whose XML has host-specific parts.
 
-    key: the child element or attribute that identifies a device.
+    key: the child element or attribute that identifies a device; None for volumes, which their id identifies.
     of_host: the tags of its host-specific children.
     """
 
     path: str
     name: str
-    key: str
+    key: str | None
     of_host: tuple[str, ...]
 
+    def find_all(self, domain: ET.Element) -> list[ET.Element]:
+        return [device for device in domain.iterfind(f"devices/{self.path}") if self.key or get_volume_id(device)]
+
     def get_key(self, device: ET.Element) -> str | None:
+        if self.key is None:
+            return get_volume_id(device)
         child, _, attribute = self.key.partition("/@")
         element = device.find(child)
         return None if element is None else element.get(attribute) if attribute else element.text
@@ -35,7 +41,7 @@ class _Device:
 
 _HOST_SPECIFIC_TAGS: Final = ("metadata", "vcpu", "cputune", "numatune", "seclabel")
 _DEVICES: Final = (
-    _Device("disk[serial]", "volume", "serial", ("source", "auth")),
+    _Device("disk", "volume", None, ("source", "auth")),
     _Device("interface", "interface", "mac/@address", ("source", "target", "virtualport", "vlan")),
     _Device("serial", "serial port", "target/@port", ("source", "protocol", "log")),
     _Device("console", "serial console", "target/@port", ("source", "protocol", "log")),
@@ -57,8 +63,8 @@ def rewrite(running: str, offered: str, directory: str, new_directory: str) -> s
     _move_paths(domain, f"{directory}/", f"{new_directory}/")
     _replace_children(domain, offer, _HOST_SPECIFIC_TAGS)
     for kind in _DEVICES:
-        theirs = {kind.get_key(device): device for device in offer.iterfind(f"devices/{kind.path}")}
-        for device in domain.iterfind(f"devices/{kind.path}"):
+        theirs = {kind.get_key(device): device for device in kind.find_all(offer)}
+        for device in kind.find_all(domain):
             if (offered_device := theirs.get(kind.get_key(device))) is None:
                 raise CannotMigrate(reason=f"the destination does not offer the {kind.name} {kind.get_key(device)}")
             device.attrib = dict(offered_device.attrib)

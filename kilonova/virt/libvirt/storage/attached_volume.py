@@ -84,7 +84,7 @@ class AttachedVolume:
         return next(self._find_element(domains.read_xml(self.domain)).iterfind(tag)).attrib
 
     def _find_element(self, domain: ET.Element) -> ET.Element:
-        element = domain.find(f"devices/disk[serial='{self.disk.volume_id}']")
+        element = domains.find_volume(domain, self.disk.volume_id)
         if element is None:
             raise _build_not_attached_error(self.disk.volume_id)
         return element

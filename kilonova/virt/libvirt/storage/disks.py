@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
-from kilonova.core.image_properties import get_boot_images
+from kilonova.core.image_properties import get_boot_images, get_value
 from kilonova.disk_images import files, qemu_img, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
@@ -129,7 +129,7 @@ def _list_ephemeral_disks(spec: GuestSpec) -> list[Disk]:
 
 
 def _prepare_ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
-    default_format = "ntfs" if spec.image.properties.get("os_type") == "windows" else "ext4"
+    default_format = "ntfs" if get_value(spec.image.properties, "os_type") == "windows" else "ext4"
     for number, disk in enumerate(_list_ephemeral_disks(spec)):
         path, size = directory.path / f"disk.eph{number}", (disk.size or 0) * GIB
         if path.exists():

@@ -2,52 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 from xml.etree import ElementTree as ET
 
 import pytest
 
-from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
+from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.conf.load import ConfigError, load
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.virt.driver import GuestAborted
-from kilonova.virt.host import CellFacts
+from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.cpu import add_cpus
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
+from kilonova.virt.libvirt.domain_xml.properties import ROWS
+from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.guest.domain_metadata import Record
-from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import destination_xml
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
+from tests.unit.virt.libvirt.sample_domains import CELLS, HOST, ROOT, SETTINGS, domain, values
 
-SETTINGS = LibvirtSettings(swtpm_enabled=True, cpu_shared_set="0-1,4-5")
-HOST = Hypervisor(name="one", connection=Mock(), settings=SETTINGS, sources=Mock(), instances_path=Path("/instances"))
-CELLS = (CellFacts(0, 0x0F, (), 1024), CellFacts(1, 0xF0, (), 1024))
-ROOT = Drive("root", "/disk", disk=Disk(device="/dev/vda"))
-CONFIG = Drive("config", "/config", device="cdrom")
-ROWS = (
-    *properties.COMBINED,
-    *properties.DOMAIN_PROPERTIES,
-    *properties.DISK_PROPERTIES,
-    *properties.INTERFACE_PROPERTIES,
-)
+NO_SPICE = replace(HOST, settings=replace(SETTINGS, spice_enabled=False))
 
 
-def domain(wishes: dict[str, str], drives: Sequence[Drive] = (ROOT, CONFIG), **changes: Any) -> ET.Element:
-    changes = {"image": Image("image", wishes), "flavor": {"extra_specs": wishes}, "vifs": (Vif("port"),), **changes}
-    spec = GuestSpec("uuid", "name", "hostname", "project", "user", 4, 512, 1, **changes)
-    return ET.fromstring(build_domain_xml(HOST, Record.from_spec(spec), drives, cells=CELLS))
-
-
-def values(element: ET.Element, path: str) -> list[str | None]:
-    steps, _, attribute = path.partition("/@")
-    return [found.get(attribute) if attribute else found.text for found in element.iterfind(steps)]
+def volume(source: str = "/dev/volume", kind: Any = "block", data: Any = None, **fields: Any) -> Drive:
+    disk = Disk(device="/dev/vdb", volume_id="id", connection={"data": data or {}}, **fields)
+    return Drive("volume", source, disk=disk, type=kind)
 
 
 @pytest.mark.parametrize(
@@ -56,7 +40,22 @@ def values(element: ET.Element, path: str) -> list[str | None]:
         ({}, "cpu/topology/@sockets", ["4"]),
         ({}, "vcpu/@cpuset", ["0-1,4-5"]),
         ({"hw:cpu_max_sockets": "1", "hw_cpu_threads": "2"}, "cpu/topology/@cores", ["2"]),
-        ({"hw:cpu_cores": "4", "hw_cpu_cores": "2"}, "cpu/topology/@cores", ["4"]),
+        ({"hw:cpu_cores": "4", "hw_cpu_cores": "2"}, "cpu/topology/@cores", ["2"]),
+        ({"hw:cpu_max_sockets": "4", "hw_cpu_max_sockets": "2"}, "cpu/topology/@sockets", ["2"]),
+        ({"hw:cpu_sockets": "0"}, "cpu/topology/@sockets", ["4"]),
+        ({"hw:boot_menu": "true", "hw_boot_menu": "false"}, "os/bootmenu", []),
+        ({"hw:hide_hypervisor_id": "no", "img_hide_hypervisor_id": "yes"}, "features/kvm/hidden/@state", ["on"]),
+        ({"hide_hypervisor_id": "yes", "os_type": "windows"}, "features/hyperv/vendor_id/@state", ["on"]),
+        ({"hw:maxphysaddr_bits": "40"}, "cpu/maxphysaddr", []),
+        ({"hw:serial_port_count": "4", "hw_serial_port_count": "2"}, "devices/serial/@type", ["pty", "pty"]),
+        ({"hw:serial_port_count": "3", "hw_serial_port_count": "0"}, "devices/serial/@type", ["pty"] * 3),
+        ({"hw:serial_port_count": "8", "hw_serial_port_count": "1"}, "devices/serial/@type", ["pty"]),
+        ({"hw_usb_model": "none", "hw_input_bus": "usb"}, "devices/controller[@type='usb']/@model", ["qemu-xhci"]),
+        ({"hw_qemu_guest_agent": "maybe"}, "devices/channel", []),
+        ({"architecture": "i386"}, "os/type/@arch", ["i686"]),
+        ({"hw_vif_model": "VirtualVmxnet3"}, "devices/interface/model/@type", ["vmxnet3"]),
+        ({"vmware_adaptertype": "lsiLogicsas"}, "devices/controller[@type='scsi']/@model", ["lsisas1068"]),
+        ({"vmware_adaptertype": "ide"}, "devices/disk/target/@dev", ["hda", "hdb"]),
         ({"os:secure_boot": "required"}, "os/type/@machine", ["q35"]),
         ({"os:secure_boot": "required"}, "os/firmware/feature/@enabled", ["yes", "yes"]),
         ({"hw_firmware_type": "UEFI"}, "os/nvram", ["/instances/uuid/nvram.fd"]),
@@ -79,6 +78,10 @@ def test_a_requested_property_appears_in_the_xml(wishes: dict[str, str], path: s
         ({"hw_disk_bus": "ide", "hw_machine_type": "q35"}, "no disk bus 'ide'"),
         ({"os_secure_boot": "required", "hw_machine_type": "pc"}, "need a q35"),
         ({"hw_video_ram": "64", "hw_video:ram_max_mb": "16"}, "allows 16"),
+        ({"hw_video_ram": "64"}, "allows 0"),
+        ({"hw:serial_port_count": "5"}, "valid values: 0 to 4"),
+        ({"hw_emulation_architecture": "aarch64", "hw_architecture": "x86_64"}, "valid values: x86_64, i686"),
+        ({"hw:cpu_max_cores": "1", "hw_cpu_cores": "2"}, "above the limit"),
         ({f"hw:cpu_max_{level}": "1" for level in ("sockets", "cores", "threads")}, "do not fit"),
     ],
 )
@@ -93,7 +96,93 @@ def test_no_row_passes_on_markup_or_a_path(attack: str) -> None:
         with suppress(GuestAborted):
             made = domain({name: attack}, (ROOT, Drive("kernel", "/kernel")))
             reached = {one.tag.rpartition("}")[2] for one in made.iter() if "shadow" in f"{one.text}{one.attrib}"}
-            assert reached <= {"guest", "cmdline"}, name  # the record, and text for the guest's own kernel
+            assert reached <= {"cmdline"}, name  # text for the guest's own kernel
+
+
+@pytest.mark.parametrize(
+    "wishes",
+    [
+        {"vmware_adaptertype": "lsiLogic"},
+        {"architecture": "i686"},
+        {"hw_emulation_architecture": "aarch64"},
+        {"hw_video_ram": "64"},
+        {"hw:serial_port_count": "8"},
+        {"hw_serial_port_count": "many"},
+        {"hw_redirected_usb_ports": "2"},
+        {"hw:redirected_usb_ports": "99"},
+        {"hw:cpu_sockets": "4", "hw_cpu_sockets": "2", "hw:cpu_max_cores": "1", "hw_cpu_max_cores": "2"},
+    ],
+)
+def test_a_guest_of_an_earlier_release_keeps_its_hardware(wishes: dict[str, str]) -> None:
+    tuned = volume(device_type="lun", kind="file", data={"qos_specs": {"read_iops_sec": "many"}})
+    before = domain({}, (ROOT, volume(kind="file")), host=NO_SPICE, strict=False)
+    assert ET.tostring(domain(wishes, (ROOT, tuned), host=NO_SPICE, strict=False)) == ET.tostring(before)
+
+
+def test_usb_redirection_needs_a_host_with_spice() -> None:
+    with pytest.raises(GuestFailed, match="need a SPICE console"):
+        domain({"hw:redirected_usb_ports": "1"}, host=NO_SPICE)
+
+
+@pytest.mark.parametrize(
+    ("fields", "device", "target"),
+    [
+        ({}, "disk", {"dev": "vdb", "bus": "virtio"}),
+        ({"bus": "sata"}, "disk", {"dev": "sdb", "bus": "sata"}),
+        ({"bus": "xen", "device_type": "fs"}, "disk", {"dev": "vdb", "bus": "virtio"}),
+        ({"device_type": "cdrom"}, "cdrom", {"dev": "hdb", "bus": "ide"}),
+        ({"device_type": "cdrom", "bus": "usb"}, "cdrom", {"dev": "sdb", "bus": "usb"}),
+        ({"device_type": "floppy"}, "floppy", {"dev": "fdb", "bus": "fdc"}),
+        ({"device_type": "lun"}, "lun", {"dev": "sdb", "bus": "scsi"}),
+    ],
+)
+def test_a_volume_has_its_device_type_and_bus(fields: dict[str, str], device: str, target: dict[str, str]) -> None:
+    found = domains.find_volume(domain({}, (ROOT, volume(**fields))), "id")
+    assert (found.get("device"), found.find("target").attrib) == (device, target)
+    assert (found.find("readonly") is not None) == (device == "cdrom")
+    assert (found.find("serial") is None) == (device in ("lun", "floppy"))
+
+
+@pytest.mark.parametrize(
+    ("drive", "words"),
+    [
+        (volume(device_type="lun", kind="file"), "block device"),
+        (volume(device_type="lun", bus="virtio"), "lun cannot be on the disk bus 'virtio'"),
+        (volume(device_type="cdrom", bus="virtio"), "cdrom cannot be on the disk bus 'virtio'"),
+        (volume(device_type="floppy", bus="ide"), "floppy cannot be on the disk bus 'ide'"),
+        (volume(bus="fdc"), "disk cannot be on the disk bus 'fdc'"),
+        (volume(data={"qos_specs": {"read_iops_sec": "many"}}), "read_iops_sec is 'many'"),
+    ],
+)
+def test_an_impossible_volume_is_refused_with_the_reason(drive: Drive, words: str) -> None:
+    with pytest.raises(GuestAborted, match=words):
+        domain({}, (ROOT, drive))
+
+
+def test_a_root_volume_made_from_an_iso_image_is_a_cdrom() -> None:
+    root = volume(boot_index=0, image_id="image", bus="virtio", device_type="disk")
+    made = domain({}, (root,), image=Image("", {"disk_format": "iso"}))
+    assert values(made, "devices/disk[@device='cdrom'][boot]/target/@bus") == ["ide"]
+
+
+def test_a_volume_has_the_limits_and_block_sizes_of_its_connection() -> None:
+    data = {"qos_specs": {"total_iops_sec": "90", "other": "x"}, "logical_block_size": "4096", "discard": True}
+    made = domain({}, (volume(data=data),))
+    assert [(limit.tag, limit.text) for limit in made.find("devices/disk/iotune")] == [("total_iops_sec", "90")]
+    assert values(made, "devices/disk/blockio/@logical_block_size") == ["4096"]
+    assert values(made, "devices/disk/driver/@discard") == ["unmap"]
+
+
+def test_a_migrating_lun_gets_the_device_of_the_destination() -> None:
+    running, offered = (domain({}, (volume(path, device_type="lun"),)) for path in ("/dev/sdx", "/dev/sdy"))
+    rewritten = destination_xml.rewrite(ET.tostring(running), ET.tostring(offered), "/old", "/new")
+    assert values(ET.fromstring(rewritten), "devices/disk/source/@dev") == ["/dev/sdy"]
+
+
+@pytest.mark.parametrize(("bus", "root"), [("virtio", "vda"), ("scsi", "sda")])
+def test_a_kernel_finds_the_root_disk_on_its_bus(bus: str, root: str) -> None:
+    made = domain({"hw_disk_bus": bus}, (ROOT, Drive("kernel", "/kernel")))
+    assert made.findtext("os/cmdline").startswith(f"root=/dev/{root} ")
 
 
 def test_an_image_cannot_set_what_belongs_to_the_flavor() -> None:
