@@ -81,6 +81,7 @@ def create(
 ) -> tuple[Any, str | None]:
     """Import a public key, or generate a pair. Returns the row, and the private key if one was generated.
 
+    An imported key is stored unchanged, because clients compare it with their file.
     kind: ssh or x509. The quota is checked before the key, and again under the user's lock when the pair is stored.
     Raises KeypairsOverQuota, PublicKeyInvalid and KeypairExists.
     """
@@ -93,7 +94,6 @@ def create(
             raise KeypairExists(name=name)
         private, public_key, fingerprint = _generate_pair(kind, user_id)
     else:
-        public_key = public_key.strip()
         fingerprint = compute_fingerprint(kind, public_key)
     row = {"user_id": user_id, "name": name, "type": kind, "public_key": public_key, "fingerprint": fingerprint}
     try:
@@ -134,6 +134,8 @@ def compute_fingerprint(kind: str, public_key: str) -> str:
 def _compute_ssh_fingerprint(public_key: str) -> str:
     from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
+    if public_key[:1].isspace():
+        raise PublicKeyInvalid(why="it begins with white space.")
     words = public_key.split(None, 2)
     try:
         data = base64.b64decode(words[1], validate=True)

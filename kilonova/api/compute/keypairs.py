@@ -49,7 +49,7 @@ CREATE = wrap(
         Field("user_id", Str(max=255), since="2.10"),
     ),
 )
-_USER = Param("user_id", since="2.10")
+_USER = Param("user_id", many=True, since="2.10")
 LIST = Query(
     (_USER, Param("limit", LIMIT.type, since="2.35"), Param("marker", MARKER.type, since="2.35")), strict="2.75"
 )
@@ -73,7 +73,7 @@ KEYPAIR = View(
 def get_owner(req: ComputeRequest) -> dict[str, Any]:
     """Return the owner of the key pairs as policy target: the `user_id` of the request, or else the caller."""
     body = req.body.get("keypair", {}) if isinstance(req.body, dict) else {}
-    user = req.query.get("user_id") or body.get("user_id") or req.ctx.user_id
+    user = req.query.get("user_id", [""])[0] or body.get("user_id") or req.ctx.user_id
     return {"user_id": user, "project_id": req.ctx.project_id}
 
 
