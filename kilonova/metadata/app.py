@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import posixpath
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -51,7 +52,9 @@ class MetadataApp:
         return () if environ["REQUEST_METHOD"] == "HEAD" else (body,)
 
     def _build_response(self, environ: dict[str, Any]) -> ErrorResponse:
-        segments = [part for part in environ.get("PATH_INFO", "").split("/") if part]
+        segments = [part for part in posixpath.normpath("/" + environ.get("PATH_INFO", "")).split("/") if part]
+        if segments[:1] == ["ec2"]:  # the optional name of the EC2 tree
+            del segments[0]
         try:
             return self._dispatch(environ, segments)
         except KilonovaError as error:

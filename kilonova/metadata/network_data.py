@@ -20,6 +20,8 @@ def build_network_data(vifs: Sequence[Doc], subnets: Mapping[str, Doc]) -> Doc:
     vifs: from the server's network_info.
     subnets: by id; addresses in a missing (deleted) subnet are skipped.
     """
+    if not vifs:
+        return {}
     networks: list[Doc] = []
     for vif in vifs:
         dynamic: set[str] = set()

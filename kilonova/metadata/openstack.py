@@ -24,11 +24,15 @@ PASSWORD, CONTENT, VENDOR_DATA2 = "password", "content", "vendor_data2.json"
 
 @dataclass(frozen=True, slots=True)
 class MetadataFile:
-    """The definition of a file in the OpenStack metadata tree. content: returns None if the server lacks it."""
+    """The definition of a file in the OpenStack metadata tree. content: returns None if the server lacks it.
+
+    in_all_versions: the file is also served in the versions before `since`, although they do not list it.
+    """
 
     name: str
     since: str
     content: Callable[[ServerMetadata, str], bytes | None]
+    in_all_versions: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +109,7 @@ FILES = (
     MetadataFile("user_data", "2012-08-10", lambda r, v: r.data.user_data),
     MetadataFile(PASSWORD, "2013-04-04", lambda r, v: r.data.password.encode()),
     MetadataFile("vendor_data.json", "2013-10-17", _render_vendor_data),
-    MetadataFile("network_data.json", "2015-10-15", _render_network_data),
+    MetadataFile("network_data.json", "2015-10-15", _render_network_data, in_all_versions=True),
     MetadataFile(VENDOR_DATA2, "2016-10-06", _render_vendor_data2),
 )
 
@@ -130,7 +134,7 @@ def read(source: ServerMetadata, segments: Sequence[str]) -> bytes | None:
     if segments[0] == CONTENT:
         return _get_injected_file(source, segments[1:])
     version = _resolve_version(segments[0])
-    files = [file for file in FILES if version and file.since <= version]
+    files = [file for file in FILES if version and (file.since <= version or file.in_all_versions)]
     if len(segments) == 1 and files:
         return format_listing(list_file_names(source, segments[0]))
     file = next((file for file in files if [file.name] == list(segments[1:])), None)
