@@ -82,7 +82,7 @@ def _parse_operation(media_type: str, entry: Any) -> tuple[str, str, Any]:
 def _parse_pointer(path: Any) -> str:
     if not isinstance(path, str) or not re.fullmatch(r"/(?:[^/~]|~[01])+", path, re.DOTALL):
         raise BadPatch(why=f"{path!r} does not point to an attribute of the image")
-    return path[1:].replace("~1", "/").replace("~0", "~")
+    return path[1:].replace("~1", "/").replace("~0", "~").strip()
 
 
 def _set_attribute(changes: Row, row: Row, operation: str, name: str, value: Any) -> None:

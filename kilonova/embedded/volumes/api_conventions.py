@@ -22,15 +22,16 @@ from kilonova.embedded.resource.definition import Attribute, Caller, Conventions
 from kilonova.embedded.volumes.backend import Backend
 from kilonova.embedded.volumes.errors import InvalidInput, TooManyEntries
 from kilonova.http import operation
-from kilonova.http.fields import Map, Query, Str
+from kilonova.http.fields import Converted, Map, Query, Str
 from kilonova.http.views import Getter
 from kilonova.sql.engine import Database
 from kilonova.sql.json_search import object_contains
 from kilonova.sql.paging import Keys
 
 TEXT = Str(0, 255, pattern=r"^[^\x00]*$", null=True)
+_STRIPPED = Converted(TEXT, str.strip)
 NAME = Str(1, 255, pattern=r"^[^\x00]*$")
-ENTRIES = Map(r"^[^\x00]{1,255}$", Str(0, 255, pattern=r"^[^\x00]*$"))
+ENTRIES = Map(r"^[a-zA-Z0-9_:. /-]{1,255}$", Str(0, 255, pattern=r"^[^\x00]*$"))
 """Metadata and extra specs: a map of strings."""
 MAX_ENTRIES = 256
 """Maximum entries in a metadata map (Cinder has no limit). It must hold the 128 properties that an image may have."""
@@ -211,10 +212,10 @@ NOT_IN_CREATE = {"show": "3.0"}
 """The `at` value of an attribute that is omitted from create responses."""
 COMMON = (
     Attribute("id"),
-    Attribute("name", TEXT),
-    Attribute("display_name", TEXT, column="name", at=HIDDEN),
-    Attribute("description", TEXT),
-    Attribute("display_description", TEXT, column="description", at=HIDDEN),
+    Attribute("name", _STRIPPED),
+    Attribute("display_name", _STRIPPED, column="name", at=HIDDEN),
+    Attribute("description", _STRIPPED),
+    Attribute("display_description", _STRIPPED, column="description", at=HIDDEN),
     Attribute("created_at", get=build_time_getter("created_at")),
     Attribute("updated_at", get=build_time_getter("updated_at")),
 )

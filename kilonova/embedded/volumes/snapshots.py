@@ -53,7 +53,7 @@ def _store(c: Connection, caller: Caller, row: Row) -> None:
     allowed = ("available", "in-use") if row.get("force") else ("available",)
     if volume["status"] not in allowed:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])
-    row |= {"project_id": volume["project_id"], "size": volume["size"], "status": "available"}
+    row |= {"project_id": caller.project_id, "size": volume["size"], "status": "available"}
     quotas.check(c, row["project_id"], 0, snapshots=1, gigabytes=row["size"])
     if caller.api.backend.has_data:
         row |= {"status": CREATING, "progress": "0%"}
