@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from oslo_utils import strutils
+
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import image_properties
@@ -100,7 +102,7 @@ def list_records(api: ApiContext, ctx: Context, filters: Mapping[str, Any], limi
             query[FILTERS[name]] = _translate_filter_value(name, str(value))
         elif name.startswith(_PROPERTY_PREFIX):
             query[name.removeprefix(_PROPERTY_PREFIX)] = value
-    query |= {"limit": limit, "marker": filters.get("marker")}
+    query |= {"limit": limit, "marker": filters.get("marker") or None}
     return api.images.as_user(ctx).list_images(**query)
 
 
@@ -113,7 +115,7 @@ def _translate_filter_value(name: str, value: str) -> str:
 def get_auto_disk_config(record: dict[str, Any]) -> bool | None:
     """Return the image's `auto_disk_config`, which is stored as text; None if it has none."""
     value = record.get("auto_disk_config")
-    return None if value is None else str(value).lower() in ("true", "1", "auto", "yes")
+    return None if value is None else strutils.bool_from_string(value)
 
 
 def get_for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:

@@ -13,6 +13,8 @@ from kilonova.db.queries import host_workload
 from kilonova.db.queries.compute_nodes import ComputeNode
 from kilonova.db.queries.hosts import COMPUTE
 
+_DRIVER_NAMES = {"fake": "simulated", "QEMU": "libvirt"}  # by hypervisor type, as `compute_driver` calls them
+
 
 class HostServiceDown(Invalid):
     """The host's compute service is down."""
@@ -83,4 +85,4 @@ def reject_action(api: ApiContext, host: str, action: str) -> None:
     node = _get_node(api, host)
     if not node.is_up(clock.utcnow(), api.settings.service_down_time):
         raise HostServiceDown(host=host)
-    raise HostActionUnsupported(kind=node.hypervisor_type, action=action)
+    raise HostActionUnsupported(kind=_DRIVER_NAMES.get(node.hypervisor_type, node.hypervisor_type), action=action)

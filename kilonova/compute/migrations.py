@@ -30,7 +30,7 @@ def list_page(api: ApiContext, filters: Mapping[str, Any], marker: str | None, l
 
     Raises MigrationMarkerNotFound.
     """
-    after = None if marker is None else _find_marker(api, marker)
+    after = _find_marker(api, marker.lower()) if marker else None
     merged: list[Migration] = []
     for _, in_cell in read_each(api, lambda connection: migrations.list_page(connection, filters, after, limit)):
         merged += in_cell or ()

@@ -12,6 +12,7 @@ from typing import Final
 from kilonova.compute import quotas, unified_limits
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.settings import QUOTA_RESOURCES
+from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import quota_usage, server_groups
 from kilonova.db.queries import quotas as rows
@@ -84,9 +85,13 @@ def get_own_usage(api: ApiContext, project: str, user: str | None = None) -> dic
     return {name: Usage(limit, used.get(name, 0)) for name, limit in effective.items()}
 
 
-def get_defaults(api: ApiContext, project: str) -> Limits:
-    """Return the limits that a project has by default. Raises ProjectInvalid."""
-    _check_project(api, project)
+def get_defaults(api: ApiContext, ctx: Context, project: str) -> Limits:
+    """Return the limits that a project has by default. Raises ProjectInvalid, but only for administrators.
+
+    Every user may ask, and must not learn which projects exist.
+    """
+    if ctx.is_admin:
+        _check_project(api, project)
     return get_class_limits(api, "default")
 
 

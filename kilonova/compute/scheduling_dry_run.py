@@ -110,7 +110,7 @@ def add_device_requests(api: ApiContext, ctx: Context, spec: RequestSpec) -> Req
         *accelerators.exclude_profile_groups(spec.requested_resources),
         *accelerators.fetch_resource_groups(api, ctx, spec.flavor),
     )
-    devices = flavor_image_validation.check(spec.flavor, spec.image, api.settings.pci_aliases)
+    devices = flavor_image_validation.check(spec.flavor, spec.image, api.settings.pci_aliases, strict=True)
     return msgspec.structs.replace(spec, requested_resources=groups, pci_requests=devices)
 
 

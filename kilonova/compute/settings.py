@@ -45,6 +45,7 @@ class ComputeSettings:
     glance_link_prefix: str | None = option("api.glance_link_prefix")
     default_floating_pool: str = option("neutron.default_floating_pool")
     max_local_block_devices: int = option("DEFAULT.max_local_block_devices")
+    max_disk_devices_to_attach: int = option("compute.max_disk_devices_to_attach")
     non_inheritable_image_properties: tuple[str, ...] = option("DEFAULT.non_inheritable_image_properties")
     vif_plugging_timeout: int = option("DEFAULT.vif_plugging_timeout")
     vif_plugging_is_fatal: bool = option("DEFAULT.vif_plugging_is_fatal")

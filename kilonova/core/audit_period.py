@@ -48,7 +48,7 @@ class AuditPeriod:
 
     def get_last_completed(self, moment: datetime) -> tuple[datetime, datetime]:
         """Return the start and end of the last audit period completed before `moment`."""
-        end = self.get_start(moment)
+        end = self.get_start(moment - _MICROSECOND)
         return self.get_start(end - _MICROSECOND), end
 
     def _truncate(self, moment: datetime) -> datetime:

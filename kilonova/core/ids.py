@@ -103,6 +103,7 @@ def parse_row_id(text: str) -> int | None:
 
     Returns None if the text is not an integer, and -1 if the integer is negative or too large to be an id.
     """
+    text = text.strip(" ")
     if not _WHOLE_NUMBER.match(text):
         return None
     return int(text) if text.isdecimal() and len(text) < 10 else -1

@@ -153,7 +153,7 @@ ADAPTER_TYPE: Final = "vmware_adaptertype"
 """The legacy property that sets both hw_disk_bus and hw_scsi_model: `ide`, or a SCSI model."""
 
 PRESENT_NAMES: Final = frozenset(_TYPES)
-KNOWN_PROPERTIES: Final = frozenset((*_TYPES, *LEGACY_NAMES.values(), ADAPTER_TYPE))
+KNOWN_PROPERTIES: Final = frozenset((*_TYPES, *LEGACY_NAMES.values()))
 """All recognized property names, including the legacy ones. The API shows only these for a server's image."""
 
 

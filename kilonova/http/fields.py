@@ -355,9 +355,9 @@ class Query:
         return {row.name: row for row in self.params if version is None or version in row.range}
 
 
-def wrap(name: str, body: Type | Since[Type]) -> Obj:
-    """Return the object type `{name: body}`, the envelope of most request and response bodies."""
-    return Obj(Field(name, body, required=True))
+def wrap(name: str, body: Type | Since[Type], *, open: bool = False) -> Obj:
+    """Return the object type `{name: body}`, the envelope of most bodies. open: accept unknown members."""
+    return Obj(Field(name, body, required=True), open=open)
 
 
 def nullable(kind: Str) -> Str:
@@ -373,6 +373,7 @@ def normalize_ip(text: str) -> str:
 # -- types that many bodies use ------------------------------------------------------------------------------------
 
 NAME = Str(1, 255, "name")
+UNSTRIPPED_NAME = Str(1, 255, "unstripped_name")  # the legacy API does not remove white space around it
 NAME_OR_NONE = Str(1, 255, null=True)
 AZ_NAME = Str(1, 255, "az_name")
 DESCRIPTION = Str(0, 255, "printable", null=True)

@@ -93,6 +93,7 @@ def build_integer_validator(low: int | None, high: int | None) -> Callable[[str]
 
 FORMATS: dict[str, Callable[[str], bool]] = {
     "name": is_valid_name,
+    "unstripped_name": is_valid_name,
     "az_name": is_az_name,
     "printable": is_printable,
     "fqdn": lambda text: bool(_FQDN.match(text)),
@@ -109,8 +110,10 @@ FORMATS: dict[str, Callable[[str], bool]] = {
 }
 
 
+_NAME_HINT = "It must not be blank, begin or end with white space, or hold characters that cannot be printed."
 _ERROR_TEXTS = {
-    "name": "It must not be blank, begin or end with white space, or hold characters that cannot be printed.",
+    "name": _NAME_HINT,
+    "unstripped_name": _NAME_HINT,
     "az_name": "It must not be blank, begin or end with white space, or hold ':' or characters that cannot be printed.",
     "printable": "It may hold only characters that can be printed.",
     "fqdn": "It may hold only letters, digits, '-', '.' and '_'.",

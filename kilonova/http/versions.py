@@ -230,7 +230,7 @@ class Negotiator:
         low, high = self._bounds
         if text is None:
             version = parse(self.versions.default) if self.versions.default else low
-        elif text.lower() == "latest":
+        elif text == "latest":
             version = high
         else:
             try:

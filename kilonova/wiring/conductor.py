@@ -62,7 +62,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     engine = Conductor(
         api,
         WORKFLOWS,
-        ServerRecorder(ActionNotifications(api)),
+        ServerRecorder(ActionNotifications(api), conf.host),
         me=conductor_name,
         host=conf.host,
         on_events=NetworkCache(api).handle_events,

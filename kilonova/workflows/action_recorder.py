@@ -15,6 +15,11 @@ from kilonova.workflows.engine.step import AnyRun, AnyStep, AnyWorkflow, Failure
 
 DELETING = ("deleting", "soft-deleting")
 """Values of task_state that no other workflow overwrites."""
+_CONDUCTOR_EVENTS = frozenset((
+    "conductor_migrate_server", "conductor_live_migrate_instance", "cold_migrate", "rebuild_server", "get_image_info",
+    "schedule_instances", "api_attach_volume", "api_detach_volume", "api_snapshot_instance",
+))  # fmt: skip
+_NESTED_EVENT = "cold_migrate"  # the previous event ends with it, and has the same result
 
 
 def _get_action_and_event(run: AnyRun) -> tuple[str, str]:
@@ -28,16 +33,17 @@ class ServerRecorder:
     """The `Recorder` for server workflows: writes task_state, instance actions, their events, and faults.
 
     notifications: the sender of each workflow's start and end notifications, or None to send none.
+    host: the conductor's host, which its own events name.
     """
 
-    def __init__(self, notifications: ActionNotifications | None = None) -> None:
-        self._notifications = notifications
+    def __init__(self, notifications: ActionNotifications | None = None, host: str | None = None) -> None:
+        self._notifications, self._host = notifications, host
 
     def attempt_started(self, connection: Connection, run: AnyRun) -> None:
         """Record the start of the instance action event for a workflow's attempt."""
-        action, event = _get_action_and_event(run)
+        _, event = _get_action_and_event(run)
         if run.database != API and event:
-            actions.open_event(connection, run.subject, action, run.ctx.request_id, event, run.order.host)
+            self._open_event(connection, run, event, run.order.host)
         if self._notifications is not None:
             self._notifications.send_start(connection, run)
 
@@ -48,10 +54,12 @@ class ServerRecorder:
                 (*DELETING, None) if run.name in TASK_STATE_WORKFLOWS else DELETING
             )  # None: an administrator has reset it
             servers.update(connection, run.subject, {"task_state": step.task_state}, not_tasks=protected)
+        if step.prior_event:
+            self._open_event(connection, run, step.prior_event[0], step.prior_event[1](run))
         if step.event:
-            self._close_events(connection, run, None)
-            action, _ = _get_action_and_event(run)
-            actions.open_event(connection, run.subject, action, run.ctx.request_id, step.event, run.order.host)
+            if step.event != _NESTED_EVENT:
+                self._close_events(connection, run, None)
+            self._open_event(connection, run, step.event, step.event_host(run) if step.event_host else run.order.host)
         if self._notifications is not None:
             self._notifications.send(connection, run, step.notifies)
 
@@ -79,6 +87,11 @@ class ServerRecorder:
                 if code == 500 and server.host:  # only administrators see the details of these
                     details = f"Host: {server.host}\n{details}"
                 servers.add_fault(connection, run.subject, code, error.text, details, server.host)
+
+    def _open_event(self, connection: Connection, run: AnyRun, event: str, host: str | None) -> None:
+        action, _ = _get_action_and_event(run)
+        host = self._host if event in _CONDUCTOR_EVENTS else host
+        actions.open_event(connection, run.subject, action, run.ctx.request_id, event, host)
 
     def _close_events(self, connection: Connection, run: AnyRun, error: Failure | None) -> int | None:
         traceback = None if error is None else error.details or error.text

@@ -14,7 +14,7 @@ import msgspec
 from kilonova.bus.guest import Vif
 from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_allocations, port_binding
+from kilonova.compute.servers import network_info, port_allocations, port_binding
 from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY, AttachInterface, DetachInterface
 from kilonova.compute.servers.port_binding import change_vifs, exclude_vif, is_detaching
 from kilonova.core.errors import KilonovaError
@@ -114,10 +114,15 @@ def _build_request(run: InterfaceRun, ticket: CommandId, *, attach: bool) -> Dev
     return DeviceChange(ticket, vif=msgspec.convert(run.params.vif, Vif), attach=attach)
 
 
+def _build_plug_request(api: ApiContext, run: InterfaceRun, ticket: CommandId) -> DeviceChange:
+    network_info.load_floating_ips(api, run.database, run.subject, [run.params.vif])
+    return _build_request(run, ticket, attach=True)
+
+
 _PLUG = agent_commands.while_agent_up(
     command(
         guest_device,
-        build=lambda _api, run, ticket: _build_request(run, ticket, attach=True),
+        build=_build_plug_request,
         host=_get_host,
         seconds=600,
     ),

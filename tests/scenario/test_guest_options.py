@@ -88,15 +88,13 @@ def test_a_host_builds_no_server_with_too_many_disks(here: RunningCloud) -> None
     delete(here.demo, fits, too_many)
 
 
-def test_a_host_attaches_no_volume_beyond_its_limit(here: RunningCloud) -> None:
+def test_the_api_attaches_no_volume_beyond_the_limit(here: RunningCloud) -> None:
     server, first, second = boot(here.demo)["id"], volume(here.demo), volume(here.demo)
     path = f"/servers/{server}/os-volume_attachments"
     here.demo.ok("POST", path, {"volumeAttachment": {"volumeId": first}})
     wait_for_volume_status(here.demo, first, "in-use")
-    here.demo.request("POST", path, {"volumeAttachment": {"volumeId": second}})
-    wait_until(lambda: len(here.demo.get(path)["volumeAttachments"]) == 1)
+    assert "disk devices (2)" in here.demo.refused(403, "POST", path, {"volumeAttachment": {"volumeId": second}})
     wait_for_volume_status(here.demo, second, "available")
-    wait_for_status(here.demo, server, "ACTIVE")
     delete(here.demo, server)
 
 

@@ -95,10 +95,9 @@ def test_a_resize_that_is_refused_changes_nothing(here: RunningCloud) -> None:
     assert "could not be found" in refusal(here.demo, 400, server, "resize", {"flavorRef": "none"})
     assert "zero disk" in refusal(here.demo, 400, server, "resize", {"flavorRef": "0"})
     assert "Requested 7, but already used 1 of 7 cores" in refusal(here.demo, 403, server, "resize", XLARGE)
+    assert "Unable to resize disk down: the root disk has 20 GiB" in refusal(here.demo, 400, server, "resize", TINY)
     assert here.admin.get("/os-migrations")["migrations"] == []
 
-    assert act_and_wait(here.demo, server, "resize", TINY, "ACTIVE")["flavor"]["id"] == "2"
-    assert last_events(here, server)[-1][1].startswith("Unable to resize disk down: the root disk has 20 GiB")
     for host in {"sim-0001", "sim-0002", "sim-0003"} - {source}:
         force_down(here, host)
     assert act_and_wait(here.demo, server, "resize", {"flavorRef": "3"}, "ACTIVE")["flavor"]["id"] == "2"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Final
 
 from kilonova.api.compute.request_types import ComputeRequest
@@ -94,7 +95,13 @@ def update(req: AggregateRequest) -> dict[str, Any]:
     """Change an aggregate's name or availability zone."""
     changes = {key: value and value.strip() for key, value in req.body["aggregate"].items()}
     name = changes.pop("name", None)
-    return _format_aggregate(aggregates.update(req.api, req.target, name, changes), req)
+    return _update(req, name, changes)
+
+
+def _update(req: AggregateRequest, name: str | None, metadata: dict[str, str | None]) -> dict[str, Any]:
+    """Update an aggregate. As in Nova, only this response shows a change of metadata in `updated_at`."""
+    changed = aggregates.update(req.api, req.target, name, metadata)
+    return _format_aggregate(replace(changed, updated_at=clock.utcnow()) if name is None or metadata else changed, req)
 
 
 def delete(req: AggregateRequest) -> None:
@@ -114,7 +121,7 @@ def remove_host(req: AggregateIdRequest) -> dict[str, Any]:
 
 def set_metadata(req: AggregateRequest) -> dict[str, Any]:
     """Set the metadata of an aggregate. A null value removes its key."""
-    return _format_aggregate(aggregates.update(req.api, req.target, None, req.body["metadata"]), req)
+    return _update(req, None, req.body["metadata"])
 
 
 def cache_images(req: AggregateRequest) -> None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from kilonova.api.compute import versions
@@ -17,6 +18,13 @@ from kilonova.http.links import get_link_base, with_link_prefix
 from kilonova.http.operation import Policy
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
+
+_VENDOR_TYPE = "application/vnd.openstack.compute+json"
+# UUIDs are case-insensitive. The ids of other collections are names that users choose, or belong to other services.
+_GENERATED_ID = re.compile(
+    r"/(servers|os-volumes_boot|os-server-groups|os-hypervisors|os-services|os-volume_attachments|os-instance-actions)"
+    r"/(?i:(req-)?[0-9a-f-]{36})(?=/|$)"
+)
 
 
 def make_app(
@@ -56,10 +64,16 @@ def make_app(
         if app is None:
             return _serve_unversioned(environ, path, start_response)
         environ["SCRIPT_NAME"] = f"{environ.get('SCRIPT_NAME', '')}/{first}"
-        environ["PATH_INFO"] = f"/{rest}"
-        return app(environ, start_response)
+        environ["PATH_INFO"] = _GENERATED_ID.sub(lambda match: match[0].lower(), f"/{rest}")
+        wants_vendor_type = environ.get("HTTP_ACCEPT", "").startswith(_VENDOR_TYPE)
+        return app(environ, partial(_start_as_vendor_type, start_response) if wants_vendor_type else start_response)
 
     return with_link_prefix(dispatch, link_prefix)
+
+
+def _start_as_vendor_type(start_response: Callable[..., Any], status: str, headers: list[Any], *rest: Any) -> Any:
+    renamed = [(name, _VENDOR_TYPE if value == "application/json" else value) for name, value in headers]
+    return start_response(status, renamed, *rest)
 
 
 def _serve_unversioned(environ: dict[str, Any], path: str, start_response: Callable[..., Any]) -> Iterable[bytes]:

@@ -10,7 +10,7 @@ from kilonova.compute.assisted_snapshots import AssistedSnapshot
 from kilonova.compute.servers.actions import ServerHasNoHost, WrongState
 from kilonova.core import json
 from kilonova.core.errors import Invalid, KilonovaError
-from kilonova.http.fields import Enum, Field, Obj, Param, Query, Str, wrap
+from kilonova.http.fields import Enum, Field, Obj, Param, Query, Str, nullable, wrap
 from kilonova.http.operation import Op
 from kilonova.http.validate import BodyInvalid, BodyReader
 
@@ -48,7 +48,7 @@ def create(req: ComputeRequest) -> dict[str, Any]:
     assisted_snapshots.start_snapshot(
         req.api, req.ctx, AssistedSnapshot(info["snapshot_id"], volume, take=info["new_file"])
     )
-    return {"snapshot": {"id": info["snapshot_id"], "volumeId": volume}}
+    return {"snapshot": {"id": info.get("id"), "volumeId": volume}}
 
 
 def delete(req: ComputeRequest) -> None:
@@ -78,7 +78,7 @@ _DELETE_INFO = BodyReader(
     ),
     None,
 )
-_RESPONSE = wrap("snapshot", Obj(Field("id", _NAME, required=True), Field("volumeId", _NAME, required=True)))
+_RESPONSE = wrap("snapshot", Obj(Field("id", nullable(_NAME), required=True), Field("volumeId", _NAME, required=True)))
 _FAULTS: Final[dict[type[KilonovaError], int]] = {WrongState: 400, ServerHasNoHost: 400}
 
 OPS: Final = (

@@ -25,7 +25,7 @@ os-availability-zone=AvailabilityZone os-baremetal-ext-status=BareMetalExtStatus
 os-baremetal-nodes=BareMetalNodes os-block-device-mapping=BlockDeviceMapping
 os-block-device-mapping-v2-boot=BlockDeviceMappingV2Boot os-cell-capacities=CellCapacities os-cells=Cells
 os-certificates=Certificates os-cloudpipe=Cloudpipe os-cloudpipe-update=CloudpipeUpdate
-os-config-drive=ConfigDrive os-console-auth-tokens=ConsoleAuthTokens os-console-output=GetConsoleOutput
+os-config-drive=ConfigDrive os-console-auth-tokens=ConsoleAuthTokens os-console-output=ConsoleOutput
 os-consoles=Consoles os-create-backup=CreateBackup os-create-server-ext=Createserverext
 os-deferred-delete=DeferredDelete os-evacuate=Evacuate os-extended-evacuate-find-host=ExtendedEvacuateFindHost
 os-extended-floating-ips=ExtendedFloatingIps os-extended-hypervisors=ExtendedHypervisors

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
+
+from oslo_utils import strutils
 
 from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_view import build_links
@@ -44,11 +47,7 @@ _MAX_FACTOR = 3.40282e38
 
 
 def _is_factor(text: str) -> bool:
-    try:
-        number = float(text)
-    except ValueError:
-        return False
-    return 0 < number <= _MAX_FACTOR
+    return bool(re.fullmatch(r"[0-9]+(\.[0-9]+)?", text)) and 0 < float(text) <= _MAX_FACTOR
 
 
 def _is_flavor_id(text: str) -> bool:
@@ -93,7 +92,7 @@ _SORT = Enum(*[key for key in SORT_COLUMNS if key != "rxtx_factor"], ("rxtx_fact
 LIST = Query(
     (
         LIMIT, MARKER, Param("is_public"), Param("minRam"), Param("minDisk"), Param("sort_key", _SORT),
-        Param("sort_dir", Enum("asc", "desc")), Param("name", Str(format="regex"), since="2.102"),
+        Param("sort_dir", Enum("asc", "desc")), Param("name", AnyOf(Enum(""), Str(format="regex")), since="2.102"),
     ),
     strict="2.75",
 )  # fmt: skip
@@ -141,17 +140,18 @@ def _parse_filter(req: ComputeRequest) -> FlavorFilter:
     query = req.query
     public: bool | None = True
     if req.ctx.is_admin and "is_public" in query:
-        word = query["is_public"].strip().lower()
-        if word not in ("none", "true", "false", "1", "0", "t", "f", "yes", "no", "y", "n", "on", "off"):
-            raise FlavorQueryInvalid(name="is_public", value=query["is_public"])
-        public = None if word == "none" else word in ("true", "1", "t", "yes", "y", "on")
+        word = query["is_public"]
+        try:
+            public = None if word.lower() == "none" else strutils.bool_from_string(word, strict=True)
+        except ValueError:
+            raise FlavorQueryInvalid(name="is_public", value=word) from None
     return FlavorFilter(
         public=public,
         project=None if req.ctx.is_admin else req.ctx.project_id,
         disabled=None if req.ctx.is_admin else False,
         min_ram=_parse_minimum(query, "minRam"),
         min_disk=_parse_minimum(query, "minDisk"),
-        name=query.get("name"),
+        name=query.get("name") or None,
         sort=SORT_COLUMNS[query.get("sort_key", "flavorid")],
         descending=query.get("sort_dir") == "desc",
     )

@@ -9,7 +9,7 @@ from kilonova.compute import hypervisors
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hypervisors import Hypervisor, PatternPagingInvalid
 from kilonova.compute.pagination import MarkerNotFound
-from kilonova.core import json
+from kilonova.core import ids, json
 from kilonova.http import paging
 from kilonova.http.fields import BOOL, FQDN, Arr, Param, Query, Type, wrap
 from kilonova.http.operation import Op, Request
@@ -110,8 +110,8 @@ HYPERVISOR = View(
 
 def _parse_marker(req: ComputeRequest) -> str | int | None:
     marker = req.query.get("marker")
-    if marker is None or req.flag("by_uuid"):
-        return None if marker is None else str(marker)
+    if marker is None or req.flag("by_uuid") or ids.is_uuid_like(marker):
+        return None if marker is None else str(marker).lower()
     if not (marker.isascii() and marker.isdigit() and len(marker) < 10):
         raise MarkerNotFound(marker=marker)
     return int(marker)

@@ -51,7 +51,7 @@ ABSOLUTE = View(
 def index(req: ComputeRequest) -> dict[str, Any]:
     """Show the limits and the usage of a project."""
     project = str(req.query.get("tenant_id") or req.ctx.project_id)
-    if project != req.ctx.project_id:
+    if "tenant_id" in req.query:
         req.authorize(_OTHER_PROJECT_RULE, {"project_id": project})
     usage = quota_sets.get_own_usage(req.api, project)
     return {"limits": {"rate": [], "absolute": ABSOLUTE.render(usage, req)}}

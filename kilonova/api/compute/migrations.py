@@ -82,9 +82,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     if req.query.get("project_id") != req.ctx.project_id:
         req.authorize(_ALL_PROJECTS_RULE)
     size = paging.get_page_size(req, req.api.settings.max_limit)
-    only_hidden = "hidden" in req.query and parse_boolean(
-        "hidden", req.query["hidden"]
-    )  # hidden migrations are never listed
+    only_hidden = parse_boolean("hidden", req.query.get("hidden") or "false")  # hidden migrations are never listed
     rows = (
         [] if only_hidden else migrations.list_page(req.api, _parse_filters(req.query), req.query.get("marker"), size)
     )

@@ -45,6 +45,10 @@ def get_project_target(req: ComputeRequest) -> dict[str, Any]:
     return {"project_id": req.path["id"], "user_id": None}
 
 
+def _get_user(req: ComputeRequest) -> str | None:
+    return req.query.get("user_id") or None
+
+
 def _format_response(limits: dict[str, Any], req: ComputeRequest) -> dict[str, Any]:
     return {"quota_set": {"id": req.path["id"]} | QUOTA_SET.render(limits, req)}
 
@@ -55,31 +59,31 @@ def _format_usage(usage: Usage) -> dict[str, int]:
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the quota limits of a project or user."""
-    return _format_response(quota_sets.get_limits(req.api, req.path["id"], req.query.get("user_id")), req)
+    return _format_response(quota_sets.get_limits(req.api, req.path["id"], _get_user(req)), req)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """Show the quota limits and usage of a project or user."""
-    usages = quota_sets.get_usage(req.api, req.path["id"], req.query.get("user_id"))
+    usages = quota_sets.get_usage(req.api, req.path["id"], _get_user(req))
     return _format_response({name: _format_usage(usage) for name, usage in usages.items()}, req)
 
 
 def defaults(req: ComputeRequest) -> dict[str, Any]:
     """Show the default quota limits."""
-    return _format_response(quota_sets.get_defaults(req.api, req.path["id"]), req)
+    return _format_response(quota_sets.get_defaults(req.api, req.ctx, req.path["id"]), req)
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
     """Update the quota limits of a project or user."""
     requested = dict(req.body["quota_set"])
     force = requested.pop("force", False)
-    limits = quota_sets.set_limits(req.api, req.path["id"], req.query.get("user_id"), requested, force=force)
+    limits = quota_sets.set_limits(req.api, req.path["id"], _get_user(req), requested, force=force)
     return {"quota_set": QUOTA_SET.render(limits, req)}
 
 
 def delete(req: ComputeRequest) -> None:
     """Delete the limits of a project or user, so that the defaults apply again."""
-    quota_sets.reset_limits(req.api, req.path["id"], req.query.get("user_id"))
+    quota_sets.reset_limits(req.api, req.path["id"], _get_user(req))
 
 
 _ITEM_PATH = "/os-quota-sets/{id}"

@@ -14,7 +14,11 @@ from kilonova.http.operation import Op
 class OperationRemoved(Gone):
     """The operation existed only in old releases. The message names its replacement."""
 
-    code, message = "operation_removed", "{operation} has been removed from the Compute API. {instead}"
+    code = "operation_removed"
+    message = (
+        "{operation} has been removed from the Compute API. {instead} "
+        "This resource is no longer available. No forwarding address is given."  # scripts match Nova's text
+    )
 
 
 _NETWORK = "The network service manages {0}."

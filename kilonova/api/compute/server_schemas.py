@@ -21,6 +21,7 @@ from kilonova.http.fields import (
     TAG,
     TAGS,
     TRUSTED_CERTS,
+    UNSTRIPPED_NAME,
     UUID,
     Any_,
     AnyOf,
@@ -41,6 +42,7 @@ from kilonova.http.versions import NamesSince, Since
 
 _DEVICE_NAME = Str(1, 255, pattern=r"^[a-zA-Z0-9._/-]*$")
 _BDM_UUID = Str(1, 255, pattern=r"^[a-zA-Z0-9._-]*$")
+
 
 _LEGACY_DEVICE: Final = (
     Field("virtual_name", Str(max=255)),
@@ -113,7 +115,7 @@ _NEW_SERVER: Final = Obj(
     Field("min_count", POSINT),
     Field("max_count", POSINT),
     Field("return_reservation_id", BOOL),
-    Field("security_groups", Arr(Obj(Field("name", NAME)))),
+    Field("security_groups", Arr(Obj(Field("name", UNSTRIPPED_NAME)))),
     Field("user_data", _USER_DATA),
     Field("description", DESCRIPTION, since="2.19"),
     Field("tags", TAGS, since="2.52"),

@@ -8,7 +8,7 @@ from typing import Any, Final
 from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import shares
-from kilonova.http.fields import UUID, Arr, Field, Obj, Str, wrap
+from kilonova.http.fields import UUID, Arr, Field, Obj, Query, Str, wrap
 from kilonova.http.operation import Op
 from kilonova.http.views import ABSENT, Out, View, attr
 
@@ -60,10 +60,12 @@ def _build_op(method: str, item: bool, handler: Callable[[ServerRequest], Any], 
 
 
 _RESPONSE = wrap("share", SHARE.type())
+_LIST_RESPONSE = wrap("shares", Arr(SHARE.type("detail")))
+_NO_QUERY = Query(strict=True)
 _READ_ERRORS, _WRITE_ERRORS = (400, 403, 404), (400, 403, 404, 409)
 OPS: Final = (
-    _build_op("GET", False, index, "index", errors=_READ_ERRORS, response=wrap("shares", Arr(SHARE.type("detail")))),
+    _build_op("GET", False, index, "index", query=_NO_QUERY, errors=_READ_ERRORS, response=_LIST_RESPONSE),
     _build_op("POST", False, create, "create", body=CREATE, ok=201, errors=_WRITE_ERRORS, response=_RESPONSE),
-    _build_op("GET", True, show, "show", errors=_READ_ERRORS, response=_RESPONSE),
+    _build_op("GET", True, show, "show", query=_NO_QUERY, errors=_READ_ERRORS, response=_RESPONSE),
     _build_op("DELETE", True, delete, "delete", errors=_WRITE_ERRORS),
 )

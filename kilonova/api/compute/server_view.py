@@ -100,6 +100,7 @@ def format_addresses(server: Server, *, lean: bool) -> dict[str, list[dict[str, 
     floating: dict[str, list[dict[str, Any]]] = {}
     for vif in server.network_info:
         label = vif["network"]["label"]
+        fixed.setdefault(label, [])
         for kind, by_network, entries in (
             ("fixed", fixed, vif["fixed_ips"]),
             ("floating", floating, vif["floating_ips"]),
@@ -109,7 +110,7 @@ def format_addresses(server: Server, *, lean: bool) -> dict[str, list[dict[str, 
                 if not lean:
                     address |= {"OS-EXT-IPS:type": kind, "OS-EXT-IPS-MAC:mac_addr": vif["mac"]}
                 by_network.setdefault(label, []).append(address)
-    return {label: fixed.get(label, []) + floating.get(label, []) for label in [*fixed, *(set(floating) - set(fixed))]}
+    return {label: addresses + floating.get(label, []) for label, addresses in fixed.items()}
 
 
 def _addresses_getter(*, lean: bool) -> Getter:
@@ -122,7 +123,7 @@ def _addresses_getter(*, lean: bool) -> Getter:
 
 
 def _format_updated(detail: ServerDetail, req: ComputeRequest) -> str | None:
-    return clock.iso_z(detail.server.updated_at or clock.utcnow())
+    return clock.iso_z(detail.server.updated_at or detail.server.created_at)
 
 
 def _format_fault(detail: ServerDetail, req: ComputeRequest) -> Any:
@@ -156,6 +157,12 @@ def _format_security_groups(detail: ServerDetail, req: ComputeRequest) -> Any:
 def _format_instance_name(detail: ServerDetail, req: ComputeRequest) -> str:
     template: str = req.api.settings.instance_name_template
     return "" if not detail.scheduled else template % detail.server.id
+
+
+def _get_root_device(detail: ServerDetail, req: ComputeRequest) -> str | None:
+    """Return the name of the root device; None for a server that has never had a host."""
+    server = detail.server
+    return server.root_device_name if server.host or server.launched_at else None
 
 
 def _get_host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
@@ -271,7 +278,7 @@ SERVER = View(
     Out("OS-EXT-SRV-ATTR:ramdisk_id", server_attr("ramdisk_id"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
     Out("OS-EXT-SRV-ATTR:launch_index", server_attr("launch_index"), at=_ADMIN, gate=_ATTRIBUTES_RULE, type=NUMBER),
     Out("OS-EXT-SRV-ATTR:reservation_id", server_attr("reservation_id"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
-    Out("OS-EXT-SRV-ATTR:root_device_name", server_attr("root_device_name"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
+    Out("OS-EXT-SRV-ATTR:root_device_name", _get_root_device, at=_ADMIN, gate=_ATTRIBUTES_RULE, type=TEXT_OR_NONE),
     Out(
         "OS-EXT-SRV-ATTR:user_data",
         lambda detail, req: detail.extra.user_data,

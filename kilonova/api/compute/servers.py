@@ -69,7 +69,7 @@ def _format_created(req: ComputeRequest, server: Server, groups: Any) -> dict[st
         "id": server.uuid,
         "links": build_links(req, "servers", server.uuid),
         "OS-DCF:diskConfig": "AUTO" if server.auto_disk_config else "MANUAL",
-        "security_groups": groups or [{"name": "default"}],
+        "security_groups": [{"name": "default"}] if groups is None else groups,
     }
 
 
@@ -187,7 +187,7 @@ def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.Li
         sort_keys=keys,
         sort_dirs=dirs,
         limit=paging.get_page_size(req, req.api.settings.max_limit),
-        marker=query.get("marker"),
+        marker=query.get("marker", "").lower() or None,
         status_strict=req.flag("strict_status"),
         partial=req.flag("partial") and query.keys() <= {"all_tenants"},
     )

@@ -13,6 +13,7 @@ server's host.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from dataclasses import replace
 
 import msgspec
 
@@ -39,18 +40,23 @@ def start_action(
     params: msgspec.Struct | Callable[[Connection], msgspec.Struct] = NO_PARAMS,
     *,
     before_wake: Callable[[], None] | None = None,
+    event: str = "",
+    host: str | None = None,
 ) -> None:
     """Validate the server action `name`, set the server's task_state for it, and start its workflow.
 
     params: the workflow's parameters, or a function that builds them in the transaction that claims the server.
     before_wake: called after the commit, before a conductor is notified.
+    event: the first event of the instance action, if it is not the one that the action declares.
+    host: the host on which the action runs, if it is not the server's.
     Raises the errors of `actions.check`, and WrongState if a concurrent request claimed the server first.
     """
     server, cell = require_cell(found)
-    actions.check(api, ROWS[name], server, ctx)
+    row = replace(ROWS[name], event=event) if event else ROWS[name]
+    actions.check(api, row, server, ctx)
     with api.cells.database(cell).write() as connection:
         built_params = params(connection) if callable(params) else params
-        workflow = accept_action(connection, api, ctx, cell, server, ROWS[name], built_params)
+        workflow = accept_action(connection, api, ctx, cell, server, row, built_params, host=host)
     if before_wake is not None:
         before_wake()
     wake(api, cell, workflow.id, ctx)
@@ -66,11 +72,13 @@ def accept_action(
     params: msgspec.Struct,
     *,
     held_s: float | None = None,
+    host: str | None = None,
 ) -> NewWorkflow:
     """Set a server's task_state, record the instance action and store the workflow, in the caller's transaction.
 
     row: the action's definition.
     held_s: keep the workflow paused for this many seconds, or until the API request lets it run.
+    host: the host on which the action runs, if it is not the server's.
     Raises WrongState if the server has changed meanwhile.
     """
     if not actions.claim(connection, row, server):
@@ -82,8 +90,9 @@ def accept_action(
     if row.action:
         records.start(connection, server.uuid, row.action, ctx)
     token = api.passwords.seal_token(ctx.auth_token) if row.as_user else None
+    event = row.event if server.host else row.offloaded_event or row.event
     order = ActionRecord(
-        row.name, row.action, row.event, server.host, overrides, answered=held_s is None, sealed_token=token
+        row.name, row.action, event, host or server.host, overrides, answered=held_s is None, sealed_token=token
     )
     workflow = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
     if held_s is None:

@@ -41,7 +41,10 @@ class ServerLocked(Conflict):
 class ServerHasNoHost(Conflict):
     """The action requires a server that is on a host."""
 
-    code, message = "server_has_no_host", "Instance {server} is not on a host"
+    code, message = (
+        "server_has_no_host",
+        "Instance {server} is not ready: it is not on a host while it is in vm_state {vm_state}",
+    )
 
 
 class HostDown(Conflict):
@@ -70,6 +73,7 @@ class Action:
     name: usually the key in the request body.
     action: the instance action in the server's history; empty for internal work.
     event: the event of that instance action, named as in Nova.
+    offloaded_event: the event for a server without a host, if it differs.
 
     Allowed states: `vm_states` lists the allowed vm_states, or is ANY. `tasks` lists the task states allowed besides no
     task, or is NONE or ANY. `not_tasks` lists exceptions to ANY.
@@ -100,6 +104,7 @@ class Action:
     task_state: str | None = None
     workflow: str = ""
     event: str = ""
+    offloaded_event: str = ""
     notification: str = ""
 
 
@@ -189,11 +194,11 @@ ACTIONS: Final[tuple[Action, ...]] = (
            task_state="migrating", workflow="live_migration", event="conductor_live_migrate_instance"),
     Action("abort", "live_migration_cancel", tasks=("migrating",)),
     Action("force_complete", "live_migration_force_complete", (s.ACTIVE,), ("migrating",)),
-    Action("attach-volume", "attach_volume", _VOLUMES,
+    Action("attach-volume", "attach_volume", _VOLUMES, offloaded_event="api_attach_volume",
            workflow="attach_volume", event="compute_attach_volume", notification="volume_attach"),
     Action("swap-volume", "swap_volume", (s.ACTIVE, s.PAUSED, s.RESIZED), host=True,
            workflow="swap_volume", event="compute_swap_volume", notification="volume_swap"),
-    Action("detach-volume", "detach_volume", _VOLUMES, host_up=True,
+    Action("detach-volume", "detach_volume", _VOLUMES, offloaded_event="api_detach_volume", host_up=True,
            workflow="detach_volume", event="compute_detach_volume", notification="volume_detach"),
     Action("extend-volume", "extend_volume", tasks=ANY, launched=False, lock=False, host=True,
            workflow="extend_volume", event="compute_extend_volume"),
@@ -264,9 +269,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
     if row.lock and server.locked_by and not ctx.is_admin:
         raise ServerLocked(server=server.uuid)
     if row.host and not server.host:
-        if server.vm_state == s.SHELVED_OFFLOADED:
-            raise ServerHasNoHost(f"Instance {server.uuid} is shelved and not on a host. Unshelve it first.")
-        raise ServerHasNoHost(server=server.uuid)
+        raise ServerHasNoHost(server=server.uuid, vm_state=server.vm_state)
     if row.host_up and server.host and not _is_up(api, server.host):
         raise HostDown(server=server.uuid)
     if row.vm_states != ANY and server.vm_state not in row.vm_states:

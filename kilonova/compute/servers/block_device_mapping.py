@@ -36,9 +36,11 @@ def from_legacy(entry: dict[str, Any], root: str) -> BlockDevice:
     virtual = entry.get("virtual_name")
     no_device = bool(entry.get("no_device"))
     device = device_names.to_path(entry.get("device_name"))
+    if virtual and _is_local(virtual) and not no_device:
+        if volume or snapshot:
+            raise DeviceInvalid(why=f"{virtual} is a local disk, and cannot come from a volume or snapshot.")
+        return build_local_disk(virtual, device, entry.get("volume_size"))
     if not (volume or snapshot or no_device):
-        if virtual and _is_local(virtual):
-            return build_local_disk(virtual, device, entry.get("volume_size"))
         raise DeviceInvalid(why="a volume, a snapshot, or a virtual name like ephemeral0 or swap is needed.")
     return BlockDevice(
         uuid=ids.new_uuid(),
@@ -79,6 +81,8 @@ def from_v2(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
     """Parse a block_device_mapping_v2 entry. has_image: the request has an imageRef. Raises DeviceInvalid."""
     source, uuid = entry.get("source_type"), entry.get("uuid")
     no_device = bool(entry.get("no_device"))
+    if "virtual_name" in entry:
+        raise DeviceInvalid(why="virtual_name belongs to block_device_mapping, not to block_device_mapping_v2.")
     if not source and not no_device:
         raise DeviceInvalid(why="source_type is missing.")
     if source == "blank" and uuid:

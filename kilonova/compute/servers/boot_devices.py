@@ -66,7 +66,7 @@ def from_request(
         if image is not None and requested[-1].destination_type == "volume" and requested[-1].device_name == root_name:
             raise DeviceInvalid(why=f"{root_name} is the root disk, which the image {image.id} becomes.")
     source = image or _find_root_volume_image(api, ctx, requested)
-    devices = _add_flavor_disks(_add_image_devices(requested, source, root_name), flavor)
+    devices = _add_flavor_disks(_add_image_devices(requested, source, root_name, needs_root=bool(modern)), flavor)
     _check_order(devices)
     _check_local(api, devices, flavor)
     root = next(device for device in devices if device.boot_index == 0)
@@ -89,10 +89,13 @@ def _find_root_volume_image(api: ApiContext, ctx: Context, requested: list[Block
     return get_for_boot(api, ctx, image_id) if image_id else None
 
 
-def _add_image_devices(requested: list[BlockDevice], image: ImageSpec | None, root_name: str) -> list[BlockDevice]:
+def _add_image_devices(
+    requested: list[BlockDevice], image: ImageSpec | None, root_name: str, *, needs_root: bool
+) -> list[BlockDevice]:
     """Add the image's block device mappings, and the image itself as root disk if no device is the root.
 
     A requested device replaces the image's device of the same name; with no_device it suppresses that device.
+    needs_root: raise DeviceInvalid instead of adding the root disk, as Nova does for block_device_mapping_v2.
     """
     image_devices = block_device_mapping.parse_image_mappings(image, root_name) if image is not None else []
     # Clients also request the image itself as the root disk.
@@ -105,6 +108,10 @@ def _add_image_devices(requested: list[BlockDevice], image: ImageSpec | None, ro
         return devices
     if image is None:
         raise DeviceInvalid(why="there is no device to boot from: give an image or a device with boot_index 0.")
+    if needs_root:
+        raise DeviceInvalid(
+            why="no device has boot_index 0. To boot from the image, add it with the destination_type local."
+        )
     root = BlockDevice(
         uuid=ids.new_uuid(),
         source_type="image",

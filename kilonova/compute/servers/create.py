@@ -315,7 +315,7 @@ def _build_template(
 def _get_auto_disk_config(request: CreateRequest, properties: dict[str, Any]) -> bool:
     if request.disk_config is not None:
         return request.disk_config == "AUTO"
-    return images.get_auto_disk_config(properties) is not False
+    return bool(images.get_auto_disk_config(properties))
 
 
 def _store(
@@ -370,7 +370,9 @@ def _store(
 
 def _choose_password(api: ApiContext, request: CreateRequest) -> str | None:
     """Return the requested or a generated password; None if no key is configured to encrypt a generated one."""
-    return request.admin_password or (ids.new_server_password(api.settings.password_length) if api.passwords else None)
+    if request.admin_password is not None:
+        return request.admin_password
+    return ids.new_server_password(api.settings.password_length) if api.passwords else None
 
 
 def _build_numbered_server(server: Server, index: int, count: int, hostname: str | None) -> Server:

@@ -120,18 +120,11 @@ def load_details(
             statuses.get(item.server.host or "", ""),
             (),
             specs.get(item.server.uuid),
-            groups.get(item.server.uuid, _get_requested_groups(item.server)),
+            groups.get(item.server.uuid),
             item.partial,
         )
         for item in found
     ]
-
-
-def _get_requested_groups(server: Server) -> list[str] | None:
-    """Return the requested security groups, for a server that has no ports yet."""
-    if server.network_info or server.host:
-        return None
-    return server.security_groups or ["default"]
 
 
 def _load_security_groups(api: ApiContext, ctx: Context, server_list: Sequence[Server]) -> dict[str, list[str]]:

@@ -47,11 +47,13 @@ def start(
     *,
     forced: bool = False,
     block: bool | None = None,
+    synchronous: bool = False,
 ) -> str:
     """Start a live migration, and return its uuid. Raises LiveMigrationRefused and the errors of `start_action`.
 
     forced: skip the scheduler's filters for `host`.
     block: whether local disks are copied; None: if necessary.
+    synchronous: the caller will wait for the checks, as before microversion 2.34. Nova names that event differently.
     """
     server, _ = require_cell(found)
     if forced and host is None:
@@ -69,6 +71,7 @@ def start(
         found,
         "os-migrateLive",
         lambda c: migration_setup.add_record(c, ctx, server, move, "live-migration", "accepted"),
+        event="conductor_migrate_server" if synchronous else "",
     )
     return move.migration
 

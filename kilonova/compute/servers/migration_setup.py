@@ -92,7 +92,7 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
     """
     if kind != "evacuation":  # an evacuation must be possible in any state
         check_confirmed(connection, server)
-    row = {
+    row: dict[str, object] = {
         "uuid": move.migration,
         "instance_uuid": server.uuid,
         "migration_type": kind,
@@ -100,11 +100,12 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
         "source_compute": server.host,
         "source_node": server.node,
         "dest_compute": move.to_host,
-        "old_instance_type_id": server.instance_type_id,
-        "new_instance_type_id": move.flavor.id if move.flavor else server.instance_type_id,
         "user_id": ctx.user_id,
         "project_id": ctx.project_id,
     }
+    if kind != "evacuation":
+        new_flavor = move.flavor.id if move.flavor else server.instance_type_id
+        row |= {"old_instance_type_id": server.instance_type_id, "new_instance_type_id": new_flavor}
     migrations.insert(connection, row)
     return move
 

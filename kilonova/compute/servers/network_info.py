@@ -7,7 +7,8 @@ is unchanged, so it cannot overwrite newer data.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import logging
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
@@ -18,8 +19,11 @@ from kilonova.compute.servers.actions import ROWS
 from kilonova.compute.servers.interfaces import DetachInterface
 from kilonova.compute.servers.port_binding import Vif, is_detaching, is_ready
 from kilonova.core.context import service_context
+from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, servers
+
+LOG = logging.getLogger(__name__)
 
 _MAX_ATTEMPTS = 5  # on concurrent changes of the row
 _DETACH: Final = ROWS["detach-interface"]
@@ -30,6 +34,18 @@ def refresh_server(api: ApiContext, uuid: str) -> None:
     mapping = build_requests.get_mapping(api.cells.api, uuid)
     if mapping is not None and mapping.cell_uuid is not None:
         refresh(api, mapping.cell_uuid, uuid)
+
+
+def load_floating_ips(api: ApiContext, cell: str, uuid: str, vifs: Sequence[Vif]) -> None:
+    """Add the floating IPs that users' ports had before they became these interfaces. A failure is only logged.
+
+    No event reports these addresses. Call this after the interfaces are stored: events cover all later changes.
+    """
+    if not all(vif["ours"] for vif in vifs):
+        try:
+            refresh(api, cell, uuid)
+        except KilonovaError as error:
+            LOG.warning("The floating IPs of server %s could not be read: %s", uuid, error)
 
 
 def refresh(api: ApiContext, cell: str, uuid: str) -> bool:

@@ -92,7 +92,7 @@ def rebuild(
     _check_image(api, server, image, devices, body, other=other)
     volume_status.check_in_use(api, ctx, server, devices, "rebuilt")
     if body.get("OS-DCF:diskConfig") is None:
-        attributes["auto_disk_config"] = images.get_auto_disk_config(image.properties) is not False
+        attributes["auto_disk_config"] = bool(images.get_auto_disk_config(image.properties))
     password = body.get("adminPass")
     if password is None and api.passwords:
         password = ids.new_server_password(api.settings.password_length)

@@ -33,6 +33,13 @@ class ResizeInvalid(Invalid):
     code, message = "resize_invalid", "Instance {server} cannot be resized to flavor {flavor}: {why}."
 
 
+class DiskShrinkInvalid(Invalid):
+    """The new flavor has a smaller local disk, on which the guest's data may not fit."""
+
+    code = "disk_shrinks"
+    message = "Unable to resize disk down: the {disk} disk has {old} GiB, and flavor {flavor} allows {new} GiB."
+
+
 class NotResized(Invalid):
     """The server has no migration record that waits for a confirmation."""
 
@@ -64,12 +71,15 @@ def resize(
     flavor, spec = flavors.get_for_boot(api, ctx, flavor_ref), migration_setup.load_request_spec(api, server)
     _check_flavor(server, spec, flavor)
     images.check_use(spec.image, is_bfv=spec.is_bfv, resized=disk_config == "AUTO")
-    images.check_fits(spec.image, flavor, root_gb=None)
+    images.check_fits(spec.image, flavor, root_gb=None if spec.is_bfv else flavor.root_gb)
+    check_disks(spec.flavor, flavor, is_bfv=spec.is_bfv)
+    aliases = api.settings.pci_aliases
+    pci_requests = flavor_image_validation.check(flavor, spec.image, aliases, strict=server.strict_hardware)
     move = Move(
         ids.new_uuid(),
         stopped=server.vm_state == states.STOPPED,
         flavor=flavor,
-        pci_requests=flavor_image_validation.check(flavor, spec.image, api.settings.pci_aliases),
+        pci_requests=pci_requests,
         auto_disk_config=None if disk_config is None else disk_config == "AUTO",
         same_host=api.settings.allow_resize_to_same_host,
         cross_cell=cross_cell and not SHARES.used_by(api, server),
@@ -90,6 +100,14 @@ def _check_flavor(server: Server, spec: RequestSpec, flavor: FlavorSpec) -> None
     ):
         if refused:
             raise ResizeInvalid(server=server.uuid, flavor=flavor.name, why=why)
+
+
+def check_disks(old: FlavorSpec, new: FlavorSpec, *, is_bfv: bool) -> None:
+    """Raise DiskShrinkInvalid if the new flavor has a smaller local root or ephemeral disk."""
+    if new.root_gb < old.root_gb and not is_bfv:
+        raise DiskShrinkInvalid(disk="root", old=old.root_gb, flavor=new.name, new=new.root_gb)
+    if new.ephemeral_gb < old.ephemeral_gb:
+        raise DiskShrinkInvalid(disk="ephemeral", old=old.ephemeral_gb, flavor=new.name, new=new.ephemeral_gb)
 
 
 def _charge_quota(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
@@ -137,7 +155,7 @@ def confirm(api: ApiContext, ctx: Context, found: FoundServer, action: str = "co
         _claim_migration(connection, migration, action, "confirming")
         return NO_PARAMS
 
-    start_action(api, ctx, found, action, decide)
+    start_action(api, ctx, found, action, decide, host=migration.source_compute)
 
 
 def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize") -> None:

@@ -41,7 +41,7 @@ class GroupAmbiguous(Conflict):
 
 
 class GroupUnusable(Invalid):
-    """Neutron rejected the security group for a port of the server."""
+    """A port of the server cannot have the security group."""
 
     code, message = "security_group_unusable", "Security group {name} cannot be applied to port {port}: {reason}"
 
@@ -58,14 +58,20 @@ def list_for_server(api: ApiContext, ctx: Context, found: FoundServer) -> Securi
 def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
     """Add a security group, given by name or id, to each port of a server.
 
-    Ports without addresses, or without port security, cannot have security groups and are left out.
+    Raises GroupUnusable, and changes nothing, if a port has the group, no address or no port security.
     """
     group = _resolve_group_id(api, ctx, name)
     ports = _list_ports(api, found.server)
     if not ports:
         raise ServerHasNoPorts(server=found.uuid)
-    eligible = [port for port in ports if port.get("port_security_enabled", True) and port.get("fixed_ips")]
-    _update_ports(api, ctx, name, eligible, lambda groups: groups if group in groups else [*groups, group])
+    for port in ports:
+        if not port.get("port_security_enabled", True):
+            raise GroupUnusable(name=name, port=port["id"], reason="its port security is disabled.")
+        if not port.get("fixed_ips") and port.get("ip_allocation") != "deferred":
+            raise GroupUnusable(name=name, port=port["id"], reason="it has no IP address.")
+        if group in (port.get("security_groups") or ()):
+            raise GroupUnusable(name=name, port=port["id"], reason="it has this group already.")
+    _update_ports(api, ctx, name, ports, lambda groups: [*groups, group])
 
 
 def remove(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
@@ -102,10 +108,7 @@ def _update_ports(
     """Set each port's security groups to `changed(groups)`, using the caller's token for authorization."""
     network = api.network.as_user(ctx)
     for port in ports:
-        before = list(port.get("security_groups") or ())
-        groups = changed(before)
-        if groups == before:
-            continue
+        groups = changed(list(port.get("security_groups") or ()))
         try:
             network.update_port(port["id"], {"security_groups": groups})
         except RemoteInvalid as error:

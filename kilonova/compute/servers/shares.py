@@ -95,7 +95,8 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, share: str) -> Non
 
     Raises ShareNotAttached and the errors of `start_action`.
     """
-    _, cell = require_cell(found)
+    server, cell = require_cell(found)
+    actions.check(api, actions.ROWS["detach-share"], server, ctx)
     attached = get_share(api, found, share)
 
     def params(connection: Connection) -> ShareParams:

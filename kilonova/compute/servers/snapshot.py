@@ -84,7 +84,7 @@ def _start_snapshot(
     The image belongs to the caller's project, and is shared with the server's project if that differs.
     """
     foreign = params.owner != found.server.project_id
-    record = build_image_record(api, found.server, params.image, name, properties)
+    record = build_image_record(api, ctx, found.server, params.image, name, properties)
     call = begin_call(api, ctx, found, action, lambda _connection: params)
     with call.guard():
         api.images.as_user(ctx).create(record | {"owner": params.owner, "visibility": "shared"} if foreign else record)

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
+from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 
@@ -36,7 +37,7 @@ def parse_minimums(metadata: Mapping[str, str]) -> dict[str, int]:
 
 
 def build_image_record(
-    api: ApiContext, server: Server, image: str, name: str, properties: Mapping[str, str] | None = None
+    api: ApiContext, ctx: Context, server: Server, image: str, name: str, properties: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
     """Build the Glance request body for a private snapshot of a server, owned by the server's project.
 
@@ -46,7 +47,7 @@ def build_image_record(
     server_properties, requested = server.image_properties, parse_minimums(properties or {})
     dropped = _NEVER_INHERITED.union(api.settings.non_inheritable_image_properties)
     inherited = {key: str(value) for key, value in server_properties.items() if key not in dropped}
-    origin = {"instance_uuid": server.uuid, "user_id": server.user_id, "image_type": "snapshot"}
+    origin = {"instance_uuid": server.uuid, "user_id": ctx.user_id or server.user_id, "image_type": "snapshot"}
     merged = {**inherited, **origin, **(properties or {})}
     return {
         **{

@@ -14,7 +14,7 @@ from kilonova.compute.servers import actions, device_names, lookup, migration_se
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids, states
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Invalid, NotFound
+from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
@@ -38,6 +38,13 @@ class DetachInvalid(Invalid):
     """The volume cannot be detached."""
 
     code, message = "detach_invalid", "Volume {volume} cannot be detached: {why}"
+
+
+class TooManyDisks(Forbidden):
+    """The server already has as many disks as `[compute] max_disk_devices_to_attach` allows."""
+
+    code = "too_many_disks"
+    message = "The maximum allowed number of disk devices ({limit}) to attach to a single instance has been exceeded."
 
 
 class DeviceInUse(Conflict):
@@ -115,7 +122,7 @@ def attach(
         ctx,
         found,
         "attach-volume",
-        lambda connection: VolumeParams(_insert_device(connection, server, new_device)),
+        lambda connection: VolumeParams(_insert_device(api, connection, server, new_device)),
     )
     try:
         with call.guard(refused=lambda connection: block_devices.delete(connection, new_device.uuid)):
@@ -131,11 +138,13 @@ def attach(
     return attached
 
 
-def _insert_device(connection: Connection, server: Server, device: BlockDevice) -> BlockDevice:
+def _insert_device(api: ApiContext, connection: Connection, server: Server, device: BlockDevice) -> BlockDevice:
     """Store a block device of a server, with the next free device name if it has none."""
     existing = block_devices.read(connection, server.uuid)
     if any(other.volume_id == device.volume_id for other in existing):
         raise AttachInvalid(volume=device.volume_id, why="it is attached to the server already")
+    if server.host and 0 <= api.settings.max_disk_devices_to_attach <= len(existing):
+        raise TooManyDisks(limit=api.settings.max_disk_devices_to_attach)
     added = msgspec.structs.replace(device, device_name=_choose_device_name(device.device_name, existing))
     block_devices.insert(connection, server.uuid, [added])
     return added

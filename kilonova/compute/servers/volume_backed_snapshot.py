@@ -70,7 +70,7 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
                 **metadata,
                 **_build_mapping_properties(devices, _snapshot_volumes(api, ctx, server, params, name)),
             }
-            _create_image(api, ctx, build_image_record(api, server, params.image, name, properties))
+            _create_image(api, ctx, build_image_record(api, ctx, server, params.image, name, properties))
         except KilonovaError as error:  # even a rejection may leave snapshots to remove
             failure = error
     result = msgspec.structs.replace(params, error=failure.text if failure else "")

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema import instances, migrations
-from kilonova.db.queries.migrations import UNDER_WAY
+from kilonova.db.queries.migrations import OF_DELETED_SERVER, UNDER_WAY
 from kilonova.sql.connection import Connection
 
 _I, _M = instances.c, migrations.c
@@ -32,6 +32,7 @@ _MOVING = (
 _EVACUATED = (
     sa.select(_M.id)
     .where(_M.source_compute == sa.bindparam("b_host"), _M.migration_type == "evacuation", _M.status == "done")
+    .where(~OF_DELETED_SERVER)
     .limit(1)
 )
 
@@ -77,7 +78,7 @@ def has_active_migration(connection: Connection, host: str) -> bool:
 
 
 def was_evacuated(connection: Connection, host: str) -> bool:
-    """Return whether servers were evacuated from the host and it has not yet deleted their old guests."""
+    """Return whether the host has not yet deleted the old guests of evacuated servers that still exist."""
     return _has_rows(connection.execute(_EVACUATED, {"b_host": host}))
 
 

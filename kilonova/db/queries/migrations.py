@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.db.cell_schema import migrations, services
+from kilonova.db.cell_schema import instances, migrations, services
 from kilonova.db.queries.actions import MAX_PER_SERVER
 from kilonova.sql import paging
 from kilonova.sql.connection import Connection
@@ -25,6 +25,8 @@ UNCONFIRMED: Final = ("finished", "confirming", "reverting")
 """The statuses of resizes and cold migrations whose server has a guest on both the source and the destination."""
 UNDER_WAY: Final = ("accepted", "pre-migrating", "migrating", "running (post-copy)", *IN_PROGRESS, *UNCONFIRMED)
 """The statuses of all migrations that have not ended. A "done" evacuation only awaits source cleanup."""
+OF_DELETED_SERVER: Final = sa.exists().where(instances.c.uuid == _M.instance_uuid, instances.c.deleted == sa.true())
+"""The condition for migrations whose server is deleted. The API ignores them, because Nova deletes them with it."""
 
 
 class Migration(NamedTuple):
@@ -163,7 +165,7 @@ def delete(connection: Connection, uuid: str) -> None:
 
 @cache
 def _build_select(filters: frozenset[str], paged: bool) -> sa.Select[Any]:
-    statement = _COLUMNS.where(_M.hidden == sa.false())
+    statement = _COLUMNS.where(_M.hidden == sa.false(), ~OF_DELETED_SERVER)
     for name in sorted(filters):
         value: Any = sa.bindparam(f"f_{name}")
         statement = statement.where(_CONDITIONS[name](value) if name in _CONDITIONS else _M[name] == value)
@@ -176,8 +178,9 @@ def _build_select(filters: frozenset[str], paged: bool) -> sa.Select[Any]:
 def list_page(
     connection: Connection, filters: Mapping[str, Any], after: Migration | None, limit: int
 ) -> list[Migration]:
-    """Return up to `limit` migrations after the marker `after`, newest first, without hidden ones.
+    """Return up to `limit` migrations after the marker `after`, newest first.
 
+    Hidden migrations and those of deleted servers are left out.
     filters: values by name. A name is a column, `host` (source or destination), changed_since or changed_before.
     """
     values: dict[str, Any] = {f"f_{name}": value for name, value in filters.items()} | {"b_limit": limit}

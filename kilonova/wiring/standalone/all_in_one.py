@@ -162,7 +162,7 @@ def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in
     return Conductor(
         api,
         WORKFLOWS,
-        ServerRecorder(ActionNotifications(api)),
+        ServerRecorder(ActionNotifications(api), conf.host),
         me=conf.host,
         host=conf.host,
         on_events=NetworkCache(api).handle_events,

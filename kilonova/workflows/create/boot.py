@@ -237,7 +237,7 @@ def _insert_servers(
             if servers.read(connection, uuid, deleted=True) is not None:
                 continue
             if uuid not in selections:
-                _insert_failed(connection, run.ctx, request, fault or {})
+                _insert_failed(connection, run.ctx, request, fault or {}, api.settings.host)
                 continue
             first = selections[uuid][0]
             server = msgspec.structs.replace(
@@ -313,15 +313,15 @@ def _get_sealed_password(api: ApiContext, run: BootRun) -> str | None:
 
 
 def _insert_failed(
-    connection: Connection, ctx: Context, request: request_queries.BuildRequest, fault: dict[str, Any]
+    connection: Connection, ctx: Context, request: request_queries.BuildRequest, fault: dict[str, Any], conductor: str
 ) -> None:
-    """Insert a server without a host, in ERROR, with a fault and a failed instance action."""
+    """Insert a server without a host, in ERROR, with a fault and a failed action. conductor: this process's host."""
     server = msgspec.structs.replace(request.server, vm_state=states.ERROR, task_state=None)
     servers.insert(connection, server, request.extra, request.tags)
     block_devices.insert(connection, server.uuid, request.devices)
     actions.start(connection, server.uuid, "create", ctx)
     event = "conductor_schedule_and_build_instances"
-    actions.open_event(connection, server.uuid, "create", ctx.request_id, event, None)
+    actions.open_event(connection, server.uuid, "create", ctx.request_id, event, conductor)
     text, details = str(fault.get("text", "")), str(fault.get("details", ""))
     action = actions.close_events(
         connection,

@@ -13,6 +13,7 @@ import msgspec
 from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
+from kilonova.compute.servers import network_info
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import get_providers
@@ -223,6 +224,7 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> S
     server = get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     vifs = run.state.vifs
+    network_info.load_floating_ips(api, run.database, run.subject, vifs)
     guest = build_guest(server, extra, vifs, run.state.disks, _decrypt_password(api, run))
     selection = _get_selection(run)
     if extra.trusted_certs and server.strict_hardware:

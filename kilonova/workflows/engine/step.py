@@ -271,6 +271,8 @@ class Step(Generic[Params, State]):
 
     task_state: the server's task_state from the start of the step; None leaves it unchanged.
     event: the instance action event that begins with the step and ends the previous event.
+    event_host: returns the host of that event, if it is not the server's host at the time of the request.
+    prior_event: the name and host of an event that is recorded as finished just before `event`.
     notifies: notifications sent when the step starts, such as "resize.start".
 
     tries: how often `do` is tried while another service is unavailable, with a back-off of 1 to 30 s.
@@ -292,6 +294,8 @@ class Step(Generic[Params, State]):
     undo_tries: int = 10
     at_once: Callable[[Any, Run[Params, State]], Done[State] | None] | None = None
     event: str = ""
+    event_host: Callable[[Run[Params, State]], str | None] | None = None
+    prior_event: tuple[str, Callable[[Run[Params, State]], str | None]] | None = None
     notifies: tuple[str, ...] = ()
 
 

@@ -32,7 +32,14 @@ from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
-from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host, get_source_host, update_migration
+from kilonova.workflows.moves.state import (
+    MoveRun,
+    MoveState,
+    get_destination_host,
+    get_first_choice,
+    get_source_host,
+    update_migration,
+)
 from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced, sync_volumes
 from kilonova.workflows.rebuild import mark_rebuild_start
 
@@ -54,6 +61,7 @@ def evacuate() -> Workflow[Move, MoveState]:
                 NOTHING,
                 why="A host that was forced down may still run the guest. If its agent answers, it switches it off.",
                 tries=TRIES,
+                event_host=get_first_choice,
             )
         ),
         try_on_each_host(

@@ -43,6 +43,7 @@ def live_migration() -> Workflow[Move, MoveState]:
             why="The network service prepares the interfaces on the destination. The undo of `connect` ends that.",
             tries=TRIES,
             event="compute_pre_live_migration",
+            event_host=get_destination_host,
             notifies=("live_migration_pre.start",),
         ),
         Step(
@@ -59,6 +60,7 @@ def live_migration() -> Workflow[Move, MoveState]:
             NOTHING,
             why="The destination takes the guest over, and says whether it runs.",
             event="compute_post_live_migration_at_destination",
+            event_host=get_destination_host,
             notifies=("live_migration_post.start", "live_migration_post_dest.start"),
         ),
         Step(
@@ -98,6 +100,7 @@ def _build_preparation_steps() -> tuple[MoveStep, ...]:
             live_migration_steps.clear_other_host,
             why="The destination claims CPUs and devices, and waits. The undo clears the host without the guest.",
             event="compute_check_can_live_migrate_destination",
+            event_host=get_destination_host,
         ),
         Step(
             "check",

@@ -30,8 +30,8 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.migration_setup import ChangeCell, Move
+from kilonova.compute.servers.resize import check_disks as check_flavor_disks
 from kilonova.core import clock, states
-from kilonova.core.errors import Invalid
 from kilonova.core.pci.requests import from_json
 from kilonova.core.server_location import Location
 from kilonova.db.queries import build_requests, servers
@@ -56,6 +56,7 @@ from kilonova.workflows.moves.state import (
     MoveState,
     get_destination,
     get_destination_host,
+    get_first_choice,
     get_selection,
     get_source,
     get_source_host,
@@ -74,7 +75,7 @@ def resize() -> Workflow[Move, MoveState]:
     steps = (
         SETTLE,
         Step("check", check_disks, NOTHING, why="Local disks cannot become smaller.", event="cold_migrate"),
-        replace(SCHEDULE, event="compute_prep_resize", notifies=("resize_prep.start",)),
+        replace(SCHEDULE, notifies=("resize_prep.start",)),
         Step(
             "pack",
             agent_commands.build_command_step(
@@ -83,6 +84,7 @@ def resize() -> Workflow[Move, MoveState]:
             partial(restart_source, "original"),
             why="The guest shuts down when a host is claimed. The undo starts it again if it ran.",
             task_state="resize_migrating",
+            prior_event=("compute_prep_resize", get_first_choice),
             event="compute_resize_instance",
             notifies=("resize_prep.end", "resize.start"),
         ),
@@ -104,6 +106,7 @@ def resize() -> Workflow[Move, MoveState]:
                 why="The destination claims CPUs and devices, and copies the disks. The undo keeps the original.",
                 task_state="resize_finish",
                 event="compute_finish_resize",
+                event_host=get_destination_host,
                 notifies=("resize.end", "resize_finish.start"),
             ),
             PLUG,
@@ -132,7 +135,7 @@ def revert_resize() -> Workflow[Move, MoveState]:
             partial(restart_source, "copy"),
             why="The copy must be off before the original gets the volumes. The undo starts it again if it ran.",
         ),
-        replace(CONNECT, event="compute_finish_revert_resize"),
+        replace(CONNECT, event="compute_finish_revert_resize", event_host=get_destination_host),
         Step(
             "activate",
             agent_commands.build_command_step(
@@ -167,22 +170,11 @@ def revert_resize() -> Workflow[Move, MoveState]:
     )
 
 
-class DiskShrinkInvalid(Invalid):
-    """The new flavor has a smaller local disk, on which the guest's data may not fit."""
-
-    code = "disk_shrinks"
-    message = "Unable to resize disk down: the {disk} disk has {old} GiB, and flavor {flavor} allows {new} GiB."
-
-
 def check_disks(_api: ApiContext, run: MoveRun) -> None:
-    """Raise DiskShrinkInvalid if the new flavor has a smaller local root or ephemeral disk."""
+    """Raise DiskShrinkInvalid for a resize to smaller disks, which the API of an older release has accepted."""
     old = get_source(run).flavor
-    new = run.params.flavor or old
     on_volume = any(disk.boot_index == 0 and disk.volume_id for disk in run.state.source_disks)
-    if new.root_gb < old.root_gb and not on_volume:
-        raise DiskShrinkInvalid(disk="root", old=old.root_gb, flavor=new.name, new=new.root_gb)
-    if new.ephemeral_gb < old.ephemeral_gb:
-        raise DiskShrinkInvalid(disk="ephemeral", old=old.ephemeral_gb, flavor=new.name, new=new.ephemeral_gb)
+    check_flavor_disks(old, run.params.flavor or old, is_bfv=on_volume)
 
 
 # -- commands --------------------------------------------------------------------------------------------------------

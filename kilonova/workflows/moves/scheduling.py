@@ -106,7 +106,7 @@ def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
         raise GroupPolicyViolation(policy=error.details["policy"], group=group, explanation=error.text) from error
     except AllocationRefused as error:
         raise AlternateClaimFailed(host=selection.host) from error
-    node = hosts.get_node(api, selection.host) if run.params.migration else None
+    node = hosts.get_node(api, selection.host) if run.params.migration and run.name != "live_migration" else None
     write = update_migration(
         run, dest_compute=selection.host, dest_node=selection.node, dest_host=node.host_ip if node else None
     )

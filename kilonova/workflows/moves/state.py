@@ -82,6 +82,11 @@ def get_destination_host(run: MoveRun) -> str | None:
     return get_destination(run).host
 
 
+def get_first_choice(run: MoveRun) -> str | None:
+    """Return the first of the hosts that the scheduler has selected, for steps that run before one is tried."""
+    return run.state.selections[0].host
+
+
 def get_selection(run: MoveRun) -> Selection:
     """Return the host that the scheduler selected for the move's current attempt."""
     return run.state.selections[run.attempt - 1]

@@ -33,7 +33,7 @@ from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
-from kilonova.workflows.moves.state import MoveRun, MoveState
+from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host
 from kilonova.workflows.moves.sync_services import sync_if_fenced
 from kilonova.workflows.steps import guest_spec, root_image
 from kilonova.workflows.steps.guest_spec import get_server
@@ -51,7 +51,7 @@ def unshelve() -> Workflow[Move, MoveState]:
         replace(SCHEDULE, why="The undo releases any host that was claimed.", event="schedule_instances"),
         try_on_each_host(
             ACCELERATORS,
-            replace(CONNECT, event="compute_unshelve_instance"),
+            replace(CONNECT, event="compute_unshelve_instance", event_host=get_destination_host),
             replace(SPAWN, task_state="spawning"),
             PLUG,
         ),

@@ -30,7 +30,7 @@ def create(api: ApiContext, run: AnyRun, image: str, name: str) -> None:
         raise ServerNotFound(server=run.subject)
     with suppress(ImageConflict), user_token.as_user(api, run) as user:
         images = api.images.as_user(user) if user.project_id == server.project_id else api.images
-        images.create(build_image_record(api, server, image, name))
+        images.create(build_image_record(api, run.ctx, server, image, name))
 
 
 def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, AnyRun], str]) -> StepFunction[Any, Any]:

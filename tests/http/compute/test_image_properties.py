@@ -96,6 +96,13 @@ def test_create_refuses_a_flavor_that_does_not_suit_the_image(
     assert words in refuse_create(demo, imageRef=upload(demo, **properties), flavorRef=create_flavor(admin, specs))
 
 
+def test_resize_refuses_a_flavor_that_does_not_suit_the_image(demo: ComputeClient, admin: ComputeClient) -> None:
+    server = boot(demo, imageRef=upload(demo, hw_cpu_sockets="2"))
+    body = {"resize": {"flavorRef": create_flavor(admin, {"hw:cpu_max_sockets": "1"})}}
+    assert "above the limit of 1 sockets" in demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
+    remove(demo, server["id"])
+
+
 def test_a_stored_server_with_invalid_properties_takes_every_action(
     demo: ComputeClient, admin: ComputeClient, cell: Database, state_dir: Path
 ) -> None:

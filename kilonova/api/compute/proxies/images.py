@@ -9,10 +9,10 @@ from kilonova.api.compute.server_view import build_links
 from kilonova.clients.images import ImageConflict
 from kilonova.compute import images
 from kilonova.http import paging
-from kilonova.http.fields import Param, Query
+from kilonova.http.fields import POSINT, Param, Query
 from kilonova.http.links import replace_prefix
 from kilonova.http.operation import Op
-from kilonova.http.paging import LIMIT, MARKER
+from kilonova.http.paging import MARKER
 from kilonova.http.views import ABSENT, Out, View, item
 
 _UNTIL = "2.35"
@@ -23,7 +23,7 @@ _STATUS = {
 }  # fmt: skip
 _PROGRESS = {"queued": 25, "saving": 50, "active": 100}
 
-LIST = Query((LIMIT, MARKER, *(Param(name) for name in images.FILTERS)), open=True)
+LIST = Query((Param("limit", POSINT), MARKER, *(Param(name) for name in images.FILTERS)), open=True)
 NO_QUERY = Query(open=True)
 
 
@@ -68,8 +68,7 @@ IMAGE = View(
 
 
 def _list(req: ComputeRequest, shape: str, collection: str) -> dict[str, Any]:
-    max_limit = req.api.settings.max_limit
-    size = paging.get_page_size(req, max_limit) or max_limit
+    size = paging.get_page_size(req, req.api.settings.max_limit)
     records = images.list_records(req.api, req.ctx, req.query, size)
     links = paging.build_next_link(req, collection, len(records), size, records[-1]["id"] if records else "")
     return paging.add_links({"images": IMAGE.render_list(records, req, shape)}, "images_links", links)

@@ -9,21 +9,23 @@ from kilonova.api.compute.server_security_groups import format_rule
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
 from kilonova.compute.security_group_rules import to_neutron_rule
-from kilonova.http.fields import UUID, Field, Int, Obj, Str, nullable, wrap
+from kilonova.http.fields import UUID, AnyOf, Converted, Field, Int, Obj, Str, nullable, wrap
 from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:os-security-groups:rule:"
+_PORT = Converted(AnyOf(Int(null=True), Str(pattern=r"^ *-?[0-9]{1,9} *$")), int)
 _CREATE = wrap(
     "security_group_rule",
     Obj(
         Field("parent_group_id", UUID, required=True),
         Field("ip_protocol", Str(null=True)),
-        Field("from_port", Int(null=True)),
-        Field("to_port", Int(null=True)),
+        Field("from_port", _PORT),
+        Field("to_port", _PORT),
         Field("cidr", Str(null=True)),
         Field("group_id", nullable(UUID)),
         open=True,
     ),
+    open=True,
 )
 
 

@@ -14,10 +14,8 @@ from kilonova.http.fields import NONNEG, Field, Obj, Param, Query, Str, wrap
 from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:os-security-groups:"
-_GROUP = wrap(
-    "security_group",
-    Obj(Field("name", Str(0, 255), required=True), Field("description", Str(0, 255), required=True), open=True),
-)
+_FIELDS = Obj(Field("name", Str(0, 255), required=True), Field("description", Str(0, 255), required=True), open=True)
+_GROUP = wrap("security_group", _FIELDS, open=True)
 _LIST = Query((Param("limit", NONNEG), Param("offset", NONNEG), Param("all_tenants")))
 
 

@@ -60,7 +60,8 @@ VOLUME = View(
 def get_page_params(req: ComputeRequest) -> dict[str, int]:
     """Return the `limit` and `offset` of the query, as parameters for the volume service."""
     max_limit = req.api.settings.max_limit
-    return {"limit": min(req.query.get("limit") or max_limit, max_limit), "offset": req.query.get("offset", 0)}
+    offset = min(req.query.get("offset", 0), 10**9 - 1)  # the volume service rejects huge ones
+    return {"limit": min(req.query.get("limit") or max_limit, max_limit), "offset": offset}
 
 
 def to_cinder_fields(body: dict[str, Any]) -> dict[str, Any]:

@@ -13,12 +13,12 @@ from kilonova.http.response_types import TEXT
 from kilonova.http.versions import Since
 
 
-def evacuate(req: ServerRequest) -> dict[str, str] | None:
+def evacuate(req: ServerRequest) -> dict[str, str | None] | None:
     """Rebuild a server on another host, with its addresses and volumes. Its current host must be down."""
     forced = req.body.get("force", "host" in req.body and not req.flag("scheduled"))
     password = start_evacuation(req.api, req.ctx, req.target, req.body, forced=forced, stopped=req.flag("stopped"))
     show_password = req.api.settings.enable_instance_password and not req.flag("empty_answer")
-    return {"adminPass": password} if password and show_password else None
+    return {"adminPass": password} if show_password else None
 
 
 _BODY: Final = Obj(

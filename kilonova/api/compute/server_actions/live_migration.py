@@ -18,8 +18,11 @@ def migrate_live(req: ServerRequest) -> None:
         req.authorize(_RULE + ":host", req.target)
     forced = req.body.get("force", host is not None and not req.flag("host_is_checked"))
     block_migration = None if block == "auto" else block in (True, *TRUE_WORDS)
-    migration = live_migration.start(req.api, req.ctx, req.target, host, forced=forced, block=block_migration)
-    if not req.flag("asynchronous"):
+    synchronous = not req.flag("asynchronous")
+    migration = live_migration.start(
+        req.api, req.ctx, req.target, host, forced=forced, block=block_migration, synchronous=synchronous
+    )
+    if synchronous:
         live_migration.wait_for_checks(req.api, req.target, migration)
 
 

@@ -9,7 +9,7 @@ from kilonova.api.compute.server_view import build_links
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import metadata as server_metadata
 from kilonova.compute.servers import snapshot, volume_backed_snapshot
-from kilonova.http.fields import METADATA, NAME, UUID, Field, Int, Obj, Str
+from kilonova.http.fields import METADATA, NAME, UNSTRIPPED_NAME, UUID, Field, Int, Obj, Str
 from kilonova.http.links import replace_prefix
 from kilonova.http.operation import Op, Response
 from kilonova.http.versions import Since
@@ -30,7 +30,7 @@ def create_image(req: ServerRequest) -> Response:
 
 def create_backup(req: ServerRequest) -> Response:
     """Back up a server's root disk, and delete the oldest backups of that type beyond `rotation`."""
-    name, kind, rotation = req.body["name"].strip(), req.body["backup_type"], int(req.body["rotation"])
+    name, kind, rotation = req.body["name"].strip(), req.body["backup_type"], min(req.body["rotation"], 2**31)
     image = snapshot.back_up(req.api, req.ctx, req.target, name, _get_metadata(req), kind, rotation)
     return _build_response(req, image, build_links(req, "images", image)[0]["href"] if rotation else None)
 
@@ -48,20 +48,25 @@ def _build_response(req: ServerRequest, image: str, location: str | None) -> Res
     return Response(headers=(("Location", location),) if location else ())
 
 
-_IMAGE = (Field("name", NAME, required=True), Field("metadata", METADATA))
-_BACKUP = (Field("backup_type", Str(), required=True), Field("rotation", Int(0, 2**63 - 1), required=True))
+_IMAGE = Obj(Field("name", UNSTRIPPED_NAME, required=True), Field("metadata", METADATA))
+_BACKUP = Obj(
+    Field("name", NAME, required=True),
+    Field("metadata", METADATA),
+    Field("backup_type", Str(), required=True),
+    Field("rotation", Int(0), required=True),
+)
 _FLAGS = {"any_metadata": "2.39", "id_in_body": "2.45"}
 _ID = Obj(Field("image_id", UUID, required=True))
 
 OPS: tuple[ServerOp, ...] = (
     Op(
         "POST", "/servers/{id}/action", create_image, action="createImage",
-        policy="os_compute_api:servers:create_image", also=(_VOLUME_BACKED,), target=find_server, body=Obj(*_IMAGE),
+        policy="os_compute_api:servers:create_image", also=(_VOLUME_BACKED,), target=find_server, body=_IMAGE,
         ok=202, errors=(400, 403, 404, 409), flags=_FLAGS, response=Since(None, ("2.45", _ID)),
     ),
     Op(
         "POST", "/servers/{id}/action", create_backup, action="createBackup",
-        policy="os_compute_api:os-create-backup", target=find_server, body=Obj(*_IMAGE, *_BACKUP),
+        policy="os_compute_api:os-create-backup", target=find_server, body=_BACKUP,
         ok=202, errors=(400, 403, 404, 409), flags=_FLAGS, response=Since(None, ("2.45", _ID)),
     ),
 )  # fmt: skip
