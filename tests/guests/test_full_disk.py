@@ -57,7 +57,9 @@ def test_a_download_and_a_copy_fail_and_give_their_space_back(cloud: GuestCloud,
 
 def test_a_guest_is_paused_and_loses_no_data(cloud: GuestCloud) -> None:
     disk = {"uuid": running_cloud.volume(cloud.demo), "source_type": "volume", "destination_type": "volume"}
-    guest = cloud.boot("writer", imageRef=cloud.image, block_device_mapping_v2=[disk])
+    guest = cloud.boot(
+        "writer", imageRef=cloud.image, block_device_mapping_v2=[running_cloud.root_disk(cloud.image), disk]
+    )
     command = guest.ssh("dd if=/dev/zero of=/dev/vdb bs=1M count=32 conv=fsync")
     with space_left(cloud, 16):
         writing = subprocess.Popen(command, stdin=subprocess.DEVNULL)

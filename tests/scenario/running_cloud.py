@@ -155,6 +155,11 @@ def image(client: ComputeClient, name: str = "cirros-0.6.3-x86_64-disk") -> str:
     return str(client.get(f"/images?name={name}", service=IMAGE)["images"][0]["id"])
 
 
+def root_disk(image_id: str) -> dict[str, Any]:
+    """The entry of `block_device_mapping_v2` for the image of `imageRef`, which is needed beside other disks."""
+    return {"uuid": image_id, "source_type": "image", "destination_type": "local", "boot_index": 0}
+
+
 def network(client: ComputeClient, name: str = "private") -> str:
     """The id of a network."""
     return str(client.get(f"/networks?name={name}", service=NETWORK)["networks"][0]["id"])

@@ -20,6 +20,7 @@ from tests.scenario.running_cloud import (
     create,
     delete,
     image,
+    root_disk,
     start_cloud,
     volume,
     wait_for_status,
@@ -82,7 +83,10 @@ def test_a_guest_has_the_shutdown_timeout_of_its_image_or_else_of_its_host(
 
 def test_a_host_builds_no_server_with_too_many_disks(here: RunningCloud) -> None:
     blank = {"source_type": "blank", "destination_type": "volume", "volume_size": 1, "delete_on_termination": True}
-    fits, too_many = (create(here.demo, imageRef=image(here.demo), block_device_mapping_v2=[blank] * n) for n in (1, 2))
+    root = root_disk(image(here.demo))
+    fits, too_many = (
+        create(here.demo, imageRef=root["uuid"], block_device_mapping_v2=[root] + [blank] * n) for n in (1, 2)
+    )
     wait_for_status(here.demo, fits, "ACTIVE")
     assert "number of disk devices (2)" in wait_for_status(here.demo, too_many, "ERROR")["fault"]["message"]
     delete(here.demo, fits, too_many)

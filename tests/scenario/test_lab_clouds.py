@@ -26,7 +26,7 @@ from tests.scenario.lab_clouds import (
     save,
     wait_for_builds,
 )
-from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, start_cloud
+from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, image, root_disk, start_cloud
 from tests.support.waiting import wait_until
 
 
@@ -100,7 +100,10 @@ def test_the_number_of_lab_clouds_and_of_their_hosts_is_limited(
 def _work(cloud: LabCloudClients, polls: int) -> list[Any]:
     """Create servers without waiting for them. Returns everything about them that chance could change."""
     demo, seen = cloud.demo, []
-    volume = [{"source_type": "blank", "destination_type": "volume", "volume_size": 1}]
+    volume = [
+        root_disk(image(demo, "blank-x86_64-disk")),
+        {"source_type": "blank", "destination_type": "volume", "volume_size": 1},
+    ]
     for count in (1, 3, 1):
         server = request_server(demo, "s", min_count=count, block_device_mapping_v2=volume)
         seen.append((server["id"], server["adminPass"]))

@@ -84,7 +84,7 @@ def assert_seen(demo: ComputeClient, expected: dict[str, Any], changed: Set[str]
         for row in before:
             if changed.isdisjoint((row.get("id"), row.get("device_id"))):
                 shown = found[_key(row)]  # it may have new attributes
-                assert {name: shown.get(name) for name in _lasting(row)} == _lasting(row), (kind, row)
+                assert {name: shown.get(name) for name in _lasting(row)} == _lasting(_corrected(row)), (kind, row)
 
 
 def test_quotas_count_the_servers_that_are_there(old: Opened) -> None:
@@ -96,8 +96,15 @@ def test_quotas_count_the_servers_that_are_there(old: Opened) -> None:
 
 
 def _lasting(row: dict[str, Any]) -> dict[str, Any]:
-    """Without the time of the last change: a server that never changed shows the present, as the reference does."""
+    """Without the time of the last change: the releases showed the present for a server that never changed."""
     return {key: value for key, value in row.items() if key != "updated"}
+
+
+def _corrected(row: dict[str, Any]) -> dict[str, Any]:
+    """The releases showed members the host of a volume's attachment, which Cinder does not."""
+    if "attachments" not in row:
+        return row
+    return row | {"attachments": [one | {"host_name": None} for one in row["attachments"]]}
 
 
 def _key(row: dict[str, Any]) -> str:

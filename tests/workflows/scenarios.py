@@ -43,12 +43,15 @@ PROFILE: Final = {
 
 
 def boot(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
-    """Request new servers and return their UUIDs."""
+    """Request new servers and return their UUIDs. If no device is the root disk, the image is added, as clients do."""
     with preserved():
         cloud.context.update_store()
         image = values.pop("image_ref", None)
         if image is None:
             image = cloud.images.list_images(visibility="public")[0]["id"]
+        if image and (devices := values.get("devices")) and all(one.get("boot_index") != 0 for one in devices):
+            root = {"source_type": "image", "destination_type": "local", "uuid": image, "boot_index": 0}
+            values["devices"] = [root, *devices]
         new = CreateRequest(
             **{
                 "name": "s",

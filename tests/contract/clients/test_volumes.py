@@ -270,7 +270,8 @@ def test_only_an_administrator_lists_the_attachments_of_all_projects(cloud, volu
 def test_an_attachment_that_a_server_uses_is_deleted_only_with_a_service_token(cloud, volumes, volume, image, undo):
     compute = cloud.compute(cloud.member)
     asked = {"name": "contract", "flavorRef": "42", "imageRef": image, "networks": "none"}
-    asked["block_device_mapping_v2"] = [{"uuid": volume, "source_type": "volume", "destination_type": "volume"}]
+    root = {"uuid": image, "source_type": "image", "destination_type": "local", "boot_index": 0}
+    asked["block_device_mapping_v2"] = [root, {"uuid": volume, "source_type": "volume", "destination_type": "volume"}]
     path = "/servers/" + compute.call("POST", "/servers", json={"server": asked}, version="2.37")["server"]["id"]
     undo(wait_until, lambda: compute.request("GET", path).status == 404)
     undo(compute.call, "DELETE", path)
