@@ -101,10 +101,12 @@ def _lasting(row: dict[str, Any]) -> dict[str, Any]:
 
 
 def _corrected(row: dict[str, Any]) -> dict[str, Any]:
-    """The releases showed members the host of a volume's attachment, which Cinder does not."""
-    if "attachments" not in row:
-        return row
-    return row | {"attachments": [one | {"host_name": None} for one in row["attachments"]]}
+    """Without what only the releases showed: an attachment's host, and the groups of a server without ports."""
+    if "attachments" in row:
+        return row | {"attachments": [one | {"host_name": None} for one in row["attachments"]]}
+    if row.get("addresses") == {} and "security_groups" in row:
+        return row | {"security_groups": None}
+    return row
 
 
 def _key(row: dict[str, Any]) -> str:

@@ -11,6 +11,7 @@ from typing import Any, Final
 from kilonova.core import json
 from kilonova.lab.calls.volatile_values import (
     ADDED_FIELDS,
+    CORRECTED_VALUES,
     GENERATED,
     VOLATILE_FIELDS,
     VOLATILE_REQUEST_FIELDS,
@@ -34,6 +35,7 @@ class Matcher:
     lenient: a resource of the new run matches anything while in a transitional state, such as BUILD. For the old run
         this always holds.
     request: the bodies are requests, so the client chose their hosts and addresses.
+    outdated: the old run was recorded by 0.1.0, so `CORRECTED_VALUES` apply.
 
     Pairings of addresses are never final, because clouds reuse addresses. Neither are pairings of list items that look
     alike.
@@ -44,6 +46,7 @@ class Matcher:
     taken: ChainMap[str, bool] = field(default_factory=ChainMap)
     lenient: bool = True
     request: bool = False
+    outdated: bool = False
 
     def translate(self, text: str) -> str:
         """Return the text with each id and address from recorded API calls replaced by its value in the new run."""
@@ -112,10 +115,15 @@ class Matcher:
             if key == "id" and isinstance(before, int) and isinstance(after, int):
                 collection = where.rpartition(".")[2].partition("[")[0].removesuffix("s")
                 self.partners[f"{collection}s/{before}"] = f"{collection}s/{after}"  # as paths have it
-            elif before is _MISSING and key in ADDED_FIELDS and not self.request:
+            elif not self.request and self._is_change_of_release(key, before, after):
                 continue
             elif key not in (VOLATILE_REQUEST_FIELDS if self.request else VOLATILE_FIELDS):
                 yield from self._compare_values(before, after, f"{where}.{key}")
+
+    def _is_change_of_release(self, key: str, before: Any, after: Any) -> bool:
+        if self.outdated and key in CORRECTED_VALUES:
+            return bool((None if after is _MISSING else after) == CORRECTED_VALUES[key])
+        return before is _MISSING and key in ADDED_FIELDS
 
     def _compare_lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
         """Yield the differences between two lists, ignoring order, because many lists are sorted by id."""

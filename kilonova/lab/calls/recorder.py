@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from kilonova import __version__
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
@@ -63,7 +64,8 @@ class Recorder:
         with self._lock:
             if self._names is None:
                 raise RecordingNotFound
-            return msgspec.json.encode(Recording("kilonova-calls-1", self.truncated, self._names, self._calls))
+            recording = Recording("kilonova-calls-1", self.truncated, self._names, self._calls, __version__)
+            return msgspec.json.encode(recording)
 
     def add(self, exchange: Exchange) -> None:
         """Record a call if recording is active. Calls to the lab API are skipped, except those to /lab/faults."""

@@ -48,12 +48,14 @@ class Recording(msgspec.Struct, frozen=True):
 
     names: the names of the resources that already existed when recording started, by resource type and id.
     truncated: whether later calls are missing because the recording reached its maximum size.
+    version: the version of Kilonova that made the recording; empty for 0.1.0.
     """
 
     format: Literal["kilonova-calls-1"]
     truncated: bool
     names: dict[str, dict[str, str]]
     calls: list[Call]
+    version: str = ""
 
 
 def replace_base_url(masked: bytes | None, base_url: str) -> bytes:

@@ -73,7 +73,7 @@ def compare_response(matcher: Matcher, old: Call, status: int, response: Any) ->
 
 def diff(old: Recording, new: Recording) -> Iterator[str]:
     """Yield a line for each API call that was removed (-), added (+) or changed (~) between two recordings."""
-    before, after, matcher = build_steps(old.calls), build_steps(new.calls), Matcher()
+    before, after, matcher = build_steps(old.calls), build_steps(new.calls), Matcher(outdated=not old.version)
     outlines = [[(step.call.method, mask_generated(step.call.path)) for step in steps] for steps in (before, after)]
     for tag, old_from, old_to, new_from, new_to in SequenceMatcher(None, outlines[0], outlines[1], False).get_opcodes():
         removed, added = before[old_from:old_to], after[new_from:new_to]

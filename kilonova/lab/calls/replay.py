@@ -49,7 +49,7 @@ class Replay:
     ) -> None:
         self._names, self._base_url, self._transport = recording.names, base_url, transport
         self._passwords, self._timeout, self._secret = passwords, timeout, ids.new_password(20)
-        self._matcher = Matcher()
+        self._matcher = Matcher(outdated=not recording.version)
         self._tokens: dict[Caller, str] = {}
 
     def run(self, step: Step) -> list[str]:

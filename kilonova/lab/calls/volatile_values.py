@@ -34,6 +34,12 @@ VOLATILE_REQUEST_FIELDS: Final = frozenset({"public_key"})
 """Fields of requests whose values are not compared, because clients generate key pairs."""
 ADDED_FIELDS: Final = frozenset({"dns_domain", "dns_name", "ip_allocation", "kilonova_dns_name"})
 """Fields of responses that recordings of earlier releases lack. They are compared only if a recording has them."""
+CORRECTED_VALUES: Final = {
+    "OS-DCF:diskConfig": "MANUAL",
+    "OS-EXT-SRV-ATTR:root_device_name": None,
+    "security_groups": None,
+}
+"""Values that match any value in a recording of 0.1.0, which answered unlike Nova there. None: null or missing."""
 
 _TRANSITIONAL_STATUSES: Final = frozenset({
     "BUILD", "saving", "creating", "downloading", "reserved", "attaching", "detaching", "extending", "deleting",

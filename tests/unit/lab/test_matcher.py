@@ -39,3 +39,12 @@ def test_a_request_may_differ_in_an_address_only_if_the_cloud_gave_it() -> None:
     assert requests.compare("10.0.0.3", "10.0.0.4", "request")
     assert not responses.compare("10.0.0.3", "10.0.0.4", "response")
     assert not requests.compare("10.0.0.3", "10.0.0.4", "request")
+
+
+def test_a_corrected_value_is_accepted_only_for_an_outdated_recording() -> None:
+    old = {"OS-DCF:diskConfig": "AUTO", "security_groups": [{"name": "default"}]}
+    new = {"OS-DCF:diskConfig": "MANUAL"}
+    assert Matcher(outdated=True).compare(old, new, "response") == []
+    assert len(Matcher().compare(old, new, "response")) == 2
+    assert len(Matcher(outdated=True, request=True).compare(old, new, "request")) == 2
+    assert len(Matcher(outdated=True).compare(new | {"security_groups": []}, old, "response")) == 2
