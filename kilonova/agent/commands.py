@@ -45,6 +45,7 @@ from kilonova.virt.driver import (
     offers,
     silent_hosts,
 )
+from kilonova.virt.shared_storage import check_shared_storage
 
 Result = dict[str, Any]
 
@@ -85,9 +86,11 @@ class Command:
 def spawn(driver: Driver, claims: Claims, request: guest_commands.Spawn) -> Result:
     """Create and start a guest. Return `power_state`, and `numa_topology` and `pci_devices` if it has any.
 
-    The result has `config_drive` if the host has added one.
+    The result has `config_drive` if the host has added one. Raises InvalidSharedStorage.
     """
     host = request.ticket.host
+    if request.on_shared_storage is not None:
+        check_shared_storage(driver, host, request.guest.uuid, expected=request.on_shared_storage)
     requested = guest_checks.prepare_new(driver, claims.settings, request.guest) if request.first else request.guest
     if request.replace and _exists(driver, host, request.guest.uuid):
         need(driver, Lifecycle).remove(host, request.guest.uuid, ())

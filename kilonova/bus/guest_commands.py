@@ -45,6 +45,7 @@ class Spawn(msgspec.Struct, frozen=True):
     devices_from: for each PCI request, the resource providers claimed in Placement, if any.
     replace: an existing guest of this server on the host is stale and is removed first.
     first: the server is new, so the host's options for new servers apply.
+    on_shared_storage: for an evacuation, whether the host must or must not reach the old host's files; None for either.
     """
 
     ticket: CommandId
@@ -54,6 +55,7 @@ class Spawn(msgspec.Struct, frozen=True):
     devices_from: dict[str, list[str]] = {}
     replace: bool = False
     first: bool = False
+    on_shared_storage: bool | None = None
 
 
 class Destroy(msgspec.Struct, frozen=True):

@@ -60,6 +60,7 @@ def evacuate(
         stopped=stopped or server.vm_state == states.STOPPED,
         sealed_password=None if password is None else api.passwords.seal(password),
         root_image=_find_shelved_image(api, server),
+        on_shared_storage=shared_storage,
     )
     start_action(
         api,

@@ -47,6 +47,7 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     sealed_password: the guest's new password after an evacuation, encrypted.
     root_image: for an unshelve, the image with the root disk's content.
     zone: for an unshelve, the availability zone to pin the server to; empty to unpin it.
+    on_shared_storage: for an evacuation, whether the destination must or must not have the disks; None for either.
     """
 
     migration: str = ""
@@ -63,6 +64,7 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     root_image: str | None = None
     zone: str | None = None
     block: bool | None = None
+    on_shared_storage: bool | None = None
 
 
 class ChangeCell(msgspec.Struct, frozen=True):

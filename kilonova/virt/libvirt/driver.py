@@ -144,6 +144,7 @@ class LibvirtDriver:
     connector = _wrap_call(volumes.get_connector)
 
     validate = _wrap_call(lifecycle.validate)
+    has_shared_files = _wrap_call(lifecycle.has_shared_files)
     start = _wrap_change(lifecycle.start)
     remove = _wrap_change(lifecycle.remove)
     crash_dump = _wrap_call(power.crash_dump)

@@ -197,6 +197,8 @@ class SimulatedDriver:
         if not {share.id for share in guest.shares} <= self._store.list_mounted_shares(host, guest.uuid):
             raise GuestFailed(reason="a share of the guest is not mounted")
         boots = known.boots if known is not None else self._store.get_preserved_boot_count(host, guest.uuid)
+        if not boots and guest.existing and self.has_shared_files(host, guest.uuid):
+            boots = self._store.get_highest_boot_count(guest.uuid)
         boots = boots or snapshots.read_boot_count(self._sources, guest.image)
         spec = msgspec.structs.replace(guest, admin_password=None)
         started = Guest(host, spec, states.POWER_PAUSED if paused else states.RUNNING, boots + 1, _now())
@@ -235,6 +237,10 @@ class SimulatedDriver:
 
     def spec(self, host: str, server: str) -> GuestSpec:
         return self._get_guest(host, server).spec
+
+    def has_shared_files(self, host: str, server: str) -> bool:
+        self._check_host(host)
+        return bool(self._settings.link.shared_storage)  # the old host is down, and cannot name its storage
 
     # -- resize and cold migration
 

@@ -163,6 +163,11 @@ class GuestStore:
             row = db.execute(sql, (host, server)).fetchone()
         return 0 if row is None else int(row[0])
 
+    def get_highest_boot_count(self, server: str) -> int:
+        """Return the highest boot count of a server's guests on all hosts, or 0 if it has none."""
+        with self._file.connection() as db:
+            return int(db.execute("SELECT max(boots) FROM guests WHERE server = ?", (server,)).fetchone()[0] or 0)
+
     def get_rescue_image(self, host: str, server: str) -> str | None:
         """Return the id of a guest's rescue image, or None if it is not in rescue."""
         with self._file.connection() as db:

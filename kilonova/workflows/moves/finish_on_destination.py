@@ -77,7 +77,11 @@ def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> Sp
     guest = build_destination_guest(api, run)
     if run.params.root_image:
         guest = with_root_image(guest, Image(run.params.root_image, guest.image.properties))
-    return Spawn(ticket, guest, True, get_selection(run).limits, get_device_providers(run, guest), replace=True)
+    shared = run.params.on_shared_storage
+    if shared:  # also a driver that cannot detect shared storage must not recreate the root disk
+        guest = msgspec.structs.replace(guest, existing=True)
+    limits, providers = get_selection(run).limits, get_device_providers(run, guest)
+    return Spawn(ticket, guest, True, limits, providers, replace=True, on_shared_storage=shared)
 
 
 def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Destroy:

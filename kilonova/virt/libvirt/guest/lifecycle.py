@@ -71,6 +71,11 @@ def validate(host: Hypervisor, guest: GuestSpec) -> None:
     domain.build_domain_xml(host, Record.from_spec(guest), (), cells=resources.get_cells(host))
 
 
+def has_shared_files(host: Hypervisor, server: str) -> bool:
+    """Return whether another host's directory of the guest is in this host's `instances_path`."""
+    return host.get_directory(server).is_shared_with(host.name)
+
+
 def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
     """Remove a guest's domain, connections and share mounts, and the local disks that `keep` does not name."""
     if domains.is_foreign(host, server):

@@ -106,6 +106,10 @@ class GuestDirectory:
         owner = self.owner
         return owner == host or (owner is None and set(self.data_files) <= {self.tpm.name})
 
+    def is_shared_with(self, host: str) -> bool:
+        """Return whether the directory exists and is another host's, also if `host` has claimed it tentatively."""
+        return not self.belongs_to(host) or self._read(_LENDER) is not None
+
     def claim(self, host: str) -> None:
         """Create the directory if it is missing, and make the host its owner."""
         self.path.mkdir(parents=True, exist_ok=True)
