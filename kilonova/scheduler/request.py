@@ -11,19 +11,11 @@ from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import Any
 
-from kilonova.core import aliases
+from kilonova.core import aliases, image_properties
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.group_members import PlacedMembers
 from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.settings import SchedulerSettings
-
-_OLD_NAMES = {
-    "hw_architecture": "architecture",
-    "hw_vm_mode": "vm_mode",
-    "img_hv_type": "hypervisor_type",
-    "img_hv_requested_version": "hypervisor_version_requires",
-}
-"""Image property to its former name, which is read where the present one is not set."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,12 +89,13 @@ class Request:
     around: SchedulingContext = SchedulingContext()
 
     def image_property(self, name: str) -> Any:
-        """Return an image property, also if the image sets it under its former name; None when it is not set."""
+        """Return an image property, also if the image sets it under its legacy name; None when it is not set.
+
+        A name from an enumeration has its canonical spelling. Numbers and truth values are as the image has them.
+        """
         properties = self.spec.image.properties
-        value = properties.get(name)
-        if value is None and name in _OLD_NAMES:
-            value = properties.get(_OLD_NAMES[name])
-        return value
+        value = image_properties.get_value(properties, name)
+        return value if isinstance(value, str) else properties.get(name, value)
 
     def placing(self, server: str) -> Request:
         """Return a copy of the request for placing the given server."""

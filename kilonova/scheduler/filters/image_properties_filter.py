@@ -10,17 +10,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
-_ARCHITECTURES = {"i386": "i686", "i486": "i686", "i586": "i686", "x86_32": "i686", "x86_32p": "i686",
-                  "amd64": "x86_64"}  # fmt: skip
-_HYPERVISORS = {"xapi": "xen"}
-_MODES = {"pv": "xen", "hv": "hvm", "baremetal": "hvm"}
 _COMPARISON = re.compile(r"^\s*(<=|>=|==|!=|<|>)\s*([0-9]+(?:\.[0-9]+)*)\s*$")
 Version = tuple[int, ...]
 _COMPARE: dict[str, Callable[[Version, Version], bool]] = {
@@ -35,13 +30,10 @@ _COMPARE: dict[str, Callable[[Version, Version], bool]] = {
 
 def _prepare(request: Request) -> Check | None:
     checks: list[Check] = []
-    architecture = _normalise_name(request.image_property("hw_architecture"), _ARCHITECTURES)
-    if architecture is None:
-        architecture = request.settings.image_properties_default_architecture
     required = (
-        architecture,
-        _normalise_name(request.image_property("img_hv_type"), _HYPERVISORS),
-        _normalise_name(request.image_property("hw_vm_mode"), _MODES),
+        request.image_property("hw_architecture") or request.settings.image_properties_default_architecture,
+        request.image_property("img_hv_type") or None,
+        request.image_property("hw_vm_mode") or None,
     )
     if any(required):
         checks.append(partial(_check_supported, required))
@@ -54,13 +46,6 @@ def _prepare(request: Request) -> Check | None:
     if not checks:
         return None
     return lambda state: next((verdict for check in checks if not (verdict := check(state)).passed), PASS)
-
-
-def _normalise_name(value: Any, aliases: dict[str, str]) -> str | None:
-    if not value:
-        return None
-    text = str(value).lower()
-    return aliases.get(text, text)
 
 
 def _check_supported(required: tuple[str | None, str | None, str | None], state: HostState) -> Verdict:

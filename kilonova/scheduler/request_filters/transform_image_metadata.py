@@ -24,11 +24,10 @@ _PREFIXES = {
 
 
 def _apply(request: Request) -> Additions | None:
-    spec = request.spec
     traits = {
-        f"{prefix}_{str(spec.image.properties[name]).replace('-', '_').upper()}"
+        f"{prefix}_{str(value).replace('-', '_').upper()}"
         for name, prefix in _PREFIXES.items()
-        if spec.image.properties.get(name)
+        if (value := request.image_property(name))
     }
     if not traits:
         return None
