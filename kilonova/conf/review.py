@@ -141,6 +141,8 @@ class _Reviewer:
         """Return the fields of an option's finding, from `result` on. Raises ConfigError for an invalid value."""
         if key in unsupported_options.KEYS and (problem := self._judge_unsupported(key)):
             return problem
+        if (key in DECLARED or key in FACTS) and self._is_overridden(key):
+            return "harmless", "the command sets it"
         if key in DECLARED:
             return self._judge_declared(key)
         if key in unsupported_options.KEYS:
@@ -155,13 +157,16 @@ class _Reviewer:
             return "ignored", "it is in ignored_options"
         return "unknown", f"{format_key(key)} is unknown and has no effect{_suggest(key)}"
 
-    def _judge_declared(self, key: str) -> tuple[Any, ...]:
+    def _is_overridden(self, key: str) -> bool:
+        """Return whether the command replaces the configured value of an option."""
         group, _, name = key.partition(".")
-        line = self._written.get(key)
-        with suppress(cfg.Error):  # an option of the other application
+        with suppress(cfg.Error):  # an option of the other application, or one that is registered later
             source = self._conf.get_location(name, None if group == "DEFAULT" else group)
-            if source.location is cfg.Locations.set_override and name != "compute_driver":
-                return "harmless", "the command sets it"
+            return bool(source) and source.location is cfg.Locations.set_override and name != "compute_driver"
+        return False
+
+    def _judge_declared(self, key: str) -> tuple[Any, ...]:
+        line = self._written.get(key)
         renamed = line is not None and f"{line.group}.{line.name}" != key
         return self._find_mistake(key) or ("applied", "the file has its deprecated name" if renamed else "")
 
