@@ -102,7 +102,7 @@ def list_page(api: ApiContext, ctx: Context, filters: FlavorFilter, limit: int, 
     after = None
     if marker is not None:
         after = flavors.get(api.cells.api, marker)
-        if after is None:
+        if after is None or not is_visible(api, ctx, after):
             raise MarkerNotFound(marker=marker)
     return flavors.list_page(api.cells.api, filters, limit, after) if limit else []
 

@@ -64,7 +64,8 @@ def index(req: ServerRequest) -> dict[str, Any]:
     """List the volumes attached to a server."""
     devices = volume_attachments.list_attachments(req.api, req.target)
     offset = req.query.get("offset", 0)
-    limit = req.query.get("limit") or req.api.settings.max_limit
+    max_limit = req.api.settings.max_limit
+    limit = min(req.query.get("limit") or max_limit, max_limit)
     page = devices[offset : offset + limit]
     if req.flag("own_ids"):
         page = [device for device in page if device.attachment_id]

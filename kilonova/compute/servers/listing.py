@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from msgspec.structs import replace
+
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
@@ -114,9 +116,8 @@ def list_page(api: ApiContext, ctx: Context, query: ListRequest) -> list[FoundSe
     results: list[FoundServer] = []
     marker, in_requests = _find_marker(api, query.marker)
     if marker is None or in_requests:
-        results = _list_build_requests(api, ctx, query, server_filter, query.marker if in_requests else None)[
-            : query.limit
-        ]
+        pending = _list_build_requests(api, ctx, query, server_filter, order, query.marker if in_requests else None)
+        results = pending[: query.limit]
     remaining = query.limit - len(results)
     if remaining <= 0:
         return results
@@ -176,20 +177,22 @@ def _find_marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bo
 
 
 def _list_build_requests(
-    api: ApiContext, ctx: Context, query: ListRequest, server_filter: ServerFilter, marker: str | None
+    api: ApiContext, ctx: Context, query: ListRequest, server_filter: ServerFilter, order: Order, marker: str | None
 ) -> list[FoundServer]:
     if server_filter.addresses:
         return []  # servers without a cell have no addresses yet
     project = None if query.all_tenants else ctx.project_id
-    results = [
+    requests = {request.server.uuid: request for request in build_requests.list_pending(api.cells.api, project)}
+    # These servers have no id yet, so their position in the list, which has the newest first, breaks ties.
+    numbered = (replace(request.server, id=-index) for index, request in enumerate(requests.values()))
+    uuids = [server.uuid for server in order.sorted(numbered)]
+    if marker is not None:
+        uuids = uuids[uuids.index(marker) + 1 :] if marker in requests else []
+    return [
         FoundServer(request.server, None, request)
-        for request in build_requests.list_pending(api.cells.api, project)
+        for request in (requests[uuid] for uuid in uuids)
         if _matches(request.server, request.tags, server_filter)
     ]
-    if marker is not None:
-        positions = [index for index, item in enumerate(results) if item.server.uuid == marker]
-        results = results[positions[0] + 1 :] if positions else []
-    return results
 
 
 def _matches(server: Server, tags: Sequence[str], server_filter: ServerFilter) -> bool:

@@ -104,7 +104,10 @@ class FlavorFilter:
 
 
 def list_page(database: Database, filters: FlavorFilter, limit: int, marker: FlavorSpec | None) -> list[FlavorSpec]:
-    """Return up to `limit` matching flavors after the marker. Ties in the sort key are ordered by id."""
+    """Return up to `limit` matching flavors after the marker, which need not match.
+
+    Ties in the sort key are ordered by id.
+    """
     conditions: list[Any] = []
     if filters.public is not None:
         public: Any = _F.is_public == (sa.true() if filters.public else sa.false())
@@ -118,8 +121,11 @@ def list_page(database: Database, filters: FlavorFilter, limit: int, marker: Fla
         if least is not None:  # PostgreSQL refuses to compare with a number beyond the column's 32 bits
             conditions.append(size >= max(least, 0) if least < 2**31 else sa.false())
     matches = None if filters.name is None else regex.compile_matcher(filters.name)
+    selected = sa.and_(sa.true(), *conditions)
+    if marker is not None:  # its row gives the position in the database's order
+        selected = sa.or_(selected, _F.id == marker.id)
     column = flavors.c[filters.sort]
-    statement = sa.select(flavors).where(*conditions)
+    statement = sa.select(flavors).where(selected)
     statement = statement.order_by(column.desc() if filters.descending else column.asc(), _F.id)
     with database.read() as connection:
         rows = connection.execute(statement).all()
