@@ -208,12 +208,13 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group client -o requirements/client.lock
 	$(UV_COMPILE) --group peers -o requirements/peers.lock
 	$(UV_COMPILE) --group openstack -o requirements/openstack.lock
+	$(UV_COMPILE) --group nova -o requirements/nova.lock
 	$(UV_COMPILE) --group suites -o requirements/suites.lock
 	$(UV_COMPILE) --group interop -o requirements/interop.lock
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-nova .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

@@ -297,7 +297,7 @@ LOCKS = {
     "peers": "requirements/peers.lock", "suites": "requirements/suites.lock", "interop": "requirements/interop.lock",
     "examples": "requirements/examples.lock", "libvirt": "requirements/libvirt.lock",
     "volumes": "requirements/volumes.lock", "test": "requirements/test.lock",
-    "openstack": "requirements/openstack.lock",
+    "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
 }  # fmt: skip
 LOCK_FILES = sorted({*LOCKS.values(), "requirements/dev.lock"})
 

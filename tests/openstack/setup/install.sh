@@ -21,8 +21,8 @@ install_debian() ( # install_debian PACKAGE...: without starting their services
         -o Dpkg::Options::=--force-unsafe-io "$@" >/dev/null
 )
 
-install_services() { # with Debian's Python, for which Ceph's bindings are built
-    local venv=$ROOT/.venv-openstack lock=$ROOT/requirements/openstack.lock uv=$ROOT/.venv/bin/uv
+install_services() { # install_services openstack|nova: with Debian's Python, for which Ceph's bindings are built
+    local venv=$ROOT/.venv-$1 lock=$ROOT/requirements/$1.lock uv=$ROOT/.venv/bin/uv
     cmp -s "$lock" "$venv/.installed" && return
     [ -x "$venv/bin/python" ] || "$uv" venv --quiet --python /usr/bin/python3.11 "$venv"
     "$uv" pip sync --quiet --python "$venv" --require-hashes "$lock"
@@ -33,5 +33,6 @@ install_services() { # with Debian's Python, for which Ceph's bindings are built
 install_all() {
     grep -qsx VERSION_CODENAME=bookworm /etc/os-release || fail "These tests need Debian 12."
     install_debian python3
-    together "install_debian ${PACKAGES[*]}" install_services
+    together "install_debian ${PACKAGES[*]}" "install_services openstack"
+    [ "$COMPUTE" != nova ] || install_services nova
 }

@@ -56,7 +56,7 @@ up_mariadb() {
     once databases sql -e "$(render mariadb databases.sql)"
 }
 
-up_keystone() {
+start_keystone() {
     local manage=(keystone-manage --config-file "$ETC/keystone.conf")
     start memcached controller memcached --user=nobody --listen=127.0.0.1
     configure keystone keystone.conf
@@ -67,18 +67,26 @@ up_keystone() {
     serve keystone 5000 keystone.conf keystone.wsgi.api:application \
         --certfile "$ETC/controller.pem" --keyfile "$ETC/controller.key"
     await_api keystone "$OS_AUTH_URL"
+}
+
+up_keystone() {
+    start_keystone
     populate identity
     ready Keystone
 }
 
 await_keystone() { await test -e "$STATE/done/populate-identity" && await_api keystone "$OS_AUTH_URL"; }
 
-up_glance() {
+start_glance() {
     configure glance glance-api.conf every-service.conf
     once glance-tables glance-manage --config-file "$ETC/glance-api.conf" db_sync
     serve glance 9292 glance-api.conf glance.wsgi.api:application
     await_api glance http://controller:9292
     await_keystone
+}
+
+up_glance() {
+    start_glance
     populate image tiny "$STATE/tiny.qcow2"
     ready Glance
 }

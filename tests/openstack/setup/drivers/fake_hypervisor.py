@@ -1,0 +1,70 @@
+"""Nova's fake driver with the size of Kilonova's simulated hosts, power states, and snapshots that reach Glance."""
+
+import os
+
+from nova.compute import power_state, task_states
+from nova.image import glance
+from nova.virt import fake, node
+
+
+class Driver(fake.FakeDriver):
+    vcpus = 32
+    memory_mb = 196608
+    local_gb = 4096
+    capabilities = (
+        fake.FakeDriver.capabilities
+        | {f"supports_image_type_{name}": True for name in ("aki", "ami", "ari", "iso", "qcow2")}
+        | {"supports_bfv_rescue": True}
+    )
+
+    def get_nodenames_by_uuid(self, refresh=False):
+        return {node.get_local_node_uuid(): self._host}
+
+    def get_available_resource(self, nodename):
+        return super().get_available_resource(nodename) | {"uuid": node.get_local_node_uuid()}
+
+    def snapshot(self, context, instance, image_id, update_task_state):
+        """Upload an empty disk, so that the image becomes active."""
+        self.get_info(instance)
+        update_task_state(task_state=task_states.IMAGE_PENDING_UPLOAD)
+        update_task_state(task_state=task_states.IMAGE_UPLOADING, expected_state=task_states.IMAGE_PENDING_UPLOAD)
+        fields = {"disk_format": "qcow2", "container_format": "bare"}
+        with open(os.environ["SNAPSHOT_FILE"], "rb") as data:
+            glance.API().update(context, image_id, fields, data, purge_props=False)
+
+    # The power states are those that libvirt's guests have.
+
+    def pause(self, instance):
+        self._set_state(instance, power_state.PAUSED)
+
+    def unpause(self, instance):
+        self._set_state(instance, power_state.RUNNING)
+
+    def suspend(self, context, instance):
+        self._set_state(instance, power_state.SHUTDOWN)
+
+    def resume(self, context, instance, *args, **kwargs):
+        self._set_state(instance, power_state.RUNNING)
+
+    def rescue(self, context, instance, *args, **kwargs):
+        self._set_state(instance, power_state.RUNNING)
+
+    def post_live_migration(self, context, instance, *args, **kwargs):
+        """Forget the guest on the source, or it could never come back."""
+        self.destroy(context, instance, None)
+
+    def post_live_migration_at_destination(self, context, instance, *args, **kwargs):
+        super().post_live_migration_at_destination(context, instance, *args, **kwargs)
+        self._set_state(instance, instance.power_state)
+
+    # The fake driver's list of interfaces follows neither deletions nor moves, and would refuse valid requests.
+
+    def attach_interface(self, context, instance, image_meta, vif):
+        pass
+
+    def detach_interface(self, context, instance, vif):
+        pass
+
+    def _set_state(self, instance, state):
+        self.get_info(instance)  # raises InstanceNotFound
+        self.instances[instance.uuid].state = state
