@@ -18,7 +18,6 @@ from kilonova.bus.guest_commands import CommandId, Power, guest_power, guest_reb
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.rebuild import RebuildParams, get_image_columns
 from kilonova.core import clock, states
-from kilonova.core.server import ServerExtra
 from kilonova.db.queries import block_devices, build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
@@ -128,10 +127,9 @@ def rebuild_guest(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
 
 
 def _build_rebuild_request(api: ApiContext, run: RebuildRun, ticket: CommandId) -> guest_commands.Rebuild:
-    extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     return guest_commands.Rebuild(
         ticket,
-        msgspec.structs.replace(build_guest_spec(api, run), trusted_certs=tuple(extra.trusted_certs or ())),
+        build_guest_spec(api, run),
         guest_spec.get_stored_disks(api, run),
         keep_ephemeral=run.params.preserve_ephemeral,
         paused=run.params.stopped or vif_plugging.should_start_paused(api, _get_vifs(run)),
@@ -142,7 +140,7 @@ def build_guest_spec(api: ApiContext, run: RebuildRun) -> GuestSpec:
     """Return the guest's specification with the new image, which is not stored in the server yet."""
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
-    guest = guest_spec.build_current_guest(api, run, password)
+    guest = guest_spec.build_current_guest(api, run, password, verify_image=True)
     server = get_server(api, run)
     server = msgspec.structs.replace(server, **get_image_columns(server, params.image))
     guest = guest_spec.with_root_image(guest, Image(server.image_ref, server.image_properties))

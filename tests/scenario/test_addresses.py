@@ -64,3 +64,17 @@ def test_a_floating_ip_made_for_a_port_is_free_when_the_server_has_gone(demo: Co
     freed = demo.get(f"/floatingips/{made['id']}", service=NETWORK)["floatingip"]
     assert (freed["port_id"], freed["status"]) == (None, "DOWN")
     demo.ok("DELETE", f"/floatingips/{made['id']}", service=NETWORK, status=204)
+
+
+def test_a_server_shows_the_floating_ips_that_its_ports_had_before(demo: ComputeClient) -> None:
+    body = {"port": {"network_id": network(demo, "private")}}
+    ports = [demo.ok("POST", "/ports", body, service=NETWORK)["port"]["id"] for _ in range(2)]
+    first, second = (floating(demo, port_id=port) for port in ports)
+    server = boot(demo, networks=[{"port": ports[0]}])["id"]
+    assert addresses(demo, server)[first["floating_ip_address"]] == "floating"
+    demo.ok("POST", f"/servers/{server}/os-interface", {"interfaceAttachment": {"port_id": ports[1]}})
+    assert addresses(demo, server)[second["floating_ip_address"]] == "floating"
+    delete(demo, server)
+    for made in (first, second):
+        demo.ok("DELETE", f"/floatingips/{made['id']}", service=NETWORK, status=204)
+        demo.ok("DELETE", f"/ports/{made['port_id']}", service=NETWORK, status=204)

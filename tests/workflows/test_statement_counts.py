@@ -28,7 +28,7 @@ PLAIN: Final = Scenario(
 
 MAX_COUNTS: Final = {
     "a server with a port": (112, 15),
-    "create": (322, 48),
+    "create": (324, 48),
     "create without a host": (62, 6),
     "build_with_accelerators": (102, 16),
     "delete": (69, 13),
@@ -52,8 +52,8 @@ MAX_COUNTS: Final = {
     "createImage-volumes": (38, 8),
     "createBackup": (48, 12),
     "changePassword": (23, 5),
-    "os-migrateLive": (220, 32),
-    "move_batch": (174, 23),
+    "os-migrateLive": (218, 32),
+    "move_batch": (172, 23),
     "trigger_crash_dump": (16, 3),
     "attach-volume": (49, 9),
     "detach-volume": (45, 7),
@@ -61,8 +61,8 @@ MAX_COUNTS: Final = {
     "swap-volume": (79, 12),
     "assisted_snapshot": (12, 4),
     "attach-interface": (39, 6),
-    "attach a port": (57, 8),
-    "attach a port with bandwidth": (82, 8),
+    "attach a port": (58, 8),
+    "attach a port with bandwidth": (83, 8),
     "detach a port with bandwidth": (70, 9),
     "detach-interface": (43, 8),
     "detach a port": (38, 7),
@@ -78,12 +78,12 @@ MAX_COUNTS: Final = {
     "shelveOffload": (82, 13),
     "unshelve-on-host": (42, 8),
     "unshelve": (153, 22),
-    "resize": (209, 24),
+    "resize": (205, 24),
     "confirmResize": (41, 5),
     "revertResize": (157, 20),
-    "resize on its host": (147, 18),
+    "resize on its host": (143, 18),
     "revert on its host": (97, 14),
-    "migrate": (266, 35),
+    "migrate": (262, 35),
     "confirm-after-reset": (37, 4),
     "evacuate": (204, 24),
     "change-cell": (73, 10),
@@ -98,7 +98,7 @@ MAX_COUNTS: Final = {
 def test_a_scenario_costs_no_more_statements_than_before(walk: ScenarioRunner, scenario: Scenario) -> None:
     verbs = [verb for text in _statements(walk, scenario) for verb in text.split()[:1]]
     commits = verbs.count("COMMIT")
-    assert (len(verbs) - commits, commits) == MAX_COUNTS[scenario.name], "see MOST"
+    assert (len(verbs) - commits, commits) == MAX_COUNTS[scenario.name], "see MAX_COUNTS"
 
 
 def _statements(walk: ScenarioRunner, scenario: Scenario) -> list[str]:

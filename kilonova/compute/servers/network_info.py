@@ -41,11 +41,12 @@ def load_floating_ips(api: ApiContext, cell: str, uuid: str, vifs: Sequence[Vif]
 
     No event reports these addresses. Call this after the interfaces are stored: events cover all later changes.
     """
-    if not all(vif["ours"] for vif in vifs):
-        try:
+    ports = [vif["id"] for vif in vifs if not vif["ours"]]
+    try:
+        if ports and api.network.list_floatingips(port_ids=ports):
             refresh(api, cell, uuid)
-        except KilonovaError as error:
-            LOG.warning("The floating IPs of server %s could not be read: %s", uuid, error)
+    except KilonovaError as error:
+        LOG.warning("The floating IPs of server %s could not be read: %s", uuid, error)
 
 
 def refresh(api: ApiContext, cell: str, uuid: str) -> bool:

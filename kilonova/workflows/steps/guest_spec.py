@@ -113,8 +113,13 @@ def get_current_vifs(run: AnyRun) -> list[dict[str, Any]]:
     return vifs
 
 
-def build_current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> GuestSpec:
-    """Return the guest with the connections that `refresh_connections` has read."""
+def build_current_guest(
+    api: ApiContext, run: AnyRun, password: str | None = None, *, verify_image: bool = False
+) -> GuestSpec:
+    """Return the guest with the connections that `refresh_connections` has read.
+
+    verify_image: include the server's trusted certificates, for a guest that gets a new root disk.
+    """
     database = api.cells.database(run.database)
     server = get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
@@ -123,7 +128,10 @@ def build_current_guest(api: ApiContext, run: AnyRun, password: str | None = Non
         server, extra, connections["vifs"], msgspec.convert(connections["disks"], tuple[Disk, ...]), password
     )
     return msgspec.structs.replace(
-        guest, accelerators=tuple(connections.get("accelerators", ())), shares=guest_shares.get_loaded(run)
+        guest,
+        accelerators=tuple(connections.get("accelerators", ())),
+        shares=guest_shares.get_loaded(run),
+        trusted_certs=tuple(extra.trusted_certs or ()) if verify_image else (),
     )
 
 
