@@ -88,10 +88,10 @@ def _check_serial_ports(specs: Mapping[str, str], properties: Mapping[str, Any],
 
 
 def _check_tpm(specs: Mapping[str, str], properties: Mapping[str, Any], *, strict: bool) -> None:
-    model, version = (_get_setting(specs, properties, key) for key in ("hw:tpm_model", "hw:tpm_version"))
-    if strict and version not in ("", "1.2", "2.0"):
-        raise FlavorImageConflict(why=f"hw:tpm_version is {version}, but must be 1.2 or 2.0.")
-    if model == "tpm-crb" and version != "2.0":
+    model, tpm_version = (_get_setting(specs, properties, key) for key in ("hw:tpm_model", "hw:tpm_version"))
+    if strict and tpm_version not in ("", "1.2", "2.0"):
+        raise FlavorImageConflict(why=f"hw:tpm_version is {tpm_version}, but must be 1.2 or 2.0.")
+    if model == "tpm-crb" and tpm_version != "2.0":
         raise FlavorImageConflict(why="The TPM model tpm-crb needs hw:tpm_version 2.0.")
 
 
