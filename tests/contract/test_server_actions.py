@@ -124,7 +124,8 @@ def test_a_lock_a_missing_host_and_a_server_that_never_ran_refuse_an_action(line
     assert refusal(line, locked, ADMIN) is None
     if line.host == "yes":
         nowhere = allowing(line, host=None)
-        assert refusal(line, nowhere) == (409, f"Instance {nowhere.uuid} is not on a host")
+        why = f"it is not on a host while it is in vm_state {nowhere.vm_state}"
+        assert refusal(line, nowhere) == (409, f"Instance {nowhere.uuid} is not ready: {why}")
     new = allowing(line, launched_at=None)
     text = f"Cannot '{line.called}' instance {new.uuid}, because it has never been active"
     assert refusal(line, new) == ((409, text) if line.launched else None)

@@ -12,7 +12,7 @@ from kilonova.compute.servers import external_events, lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
-from kilonova.db.queries import servers
+from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated.faults import FaultPlan, parse
@@ -100,9 +100,14 @@ def test_an_abort_survives_the_death_of_conductor_and_hosts(cloud: Cloud, moving
 
 
 def test_a_deletion_aborts_the_migration(cloud: Cloud, moving: str) -> None:
+    with cloud.files["cell1"].read() as connection:
+        (running,) = migrations.list_live_in_progress(connection, moving)
     remove(cloud, moving)
     cloud.run()
-    assert (assert_stable(cloud), status(cloud, moving)) == ({}, "cancelled")
+    assert assert_stable(cloud) == {}
+    with cloud.files["cell1"].read() as connection:
+        assert migrations.get(connection, running.uuid).status == "cancelled"
+        assert migrations.list_page(connection, {"instance_uuid": moving}, None, 1) == []
 
 
 @pytest.mark.parametrize("host", [HOST, OTHER])

@@ -160,7 +160,9 @@ def test_a_server_without_a_host_rejects_actions_that_need_one(demo: ComputeClie
     server = boot(demo, flavorRef="huge")
     assert server["status"] == "ERROR"
     path = f"/servers/{server['id']}/action"
-    assert demo.refused(409, "POST", path, {"os-getConsoleOutput": {}}).endswith("is not on a host")
+    assert demo.refused(409, "POST", path, {"os-getConsoleOutput": {}}) == (
+        f"Instance {server['id']} is not ready: it is not on a host while it is in vm_state error"
+    )
     assert demo.refused(409, "POST", path, {"reboot": {"type": "HARD"}}).endswith("it has never been active")
     remove(demo, server["id"])
     admin.ok("DELETE", "/flavors/huge")

@@ -109,7 +109,8 @@ def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: Comput
     }
     stored = old.get(f"/security-group-rules/{made['id']}", service=NET)["security_group_rule"]
     assert (stored["direction"], stored["ethertype"], stored["port_range_max"]) == ("ingress", "IPv4", 81)
-    assert "has this rule already" in old.refused(400, "POST", path, {"security_group_rule": parent | web})
+    refusal = old.refused(400, "POST", path, {"security_group_rule": parent | web})
+    assert refusal.endswith(f"Security group rule already exists. Rule id is {made['id']}.")
     ping = {"ip_protocol": "icmp", "from_port": -1, "to_port": -1, "cidr": "2001:db8::/32"}
     members = {"group_id": group["id"], "ip_protocol": None, "from_port": None, "to_port": None, "cidr": None}
     for rule in (ping, members):

@@ -171,7 +171,7 @@ def test_limits_of_another_project_are_the_administrators_to_see(
     admin: ComputeClient, demo: ComputeClient, alt: ComputeClient
 ) -> None:
     alt.refused(403, "GET", f"/limits?tenant_id={demo.project}")
-    assert alt.get(f"/limits?tenant_id={alt.project}")
+    alt.refused(403, "GET", f"/limits?tenant_id={alt.project}")
     assert admin.get(f"/limits?tenant_id={demo.project}")
     demo.at("2.75").refused(400, "GET", "/limits?reserved=1")
 

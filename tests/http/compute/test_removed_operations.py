@@ -22,4 +22,7 @@ def test_the_fault_has_novas_name_and_names_the_replacement(demo: ComputeClient)
     answer = demo.request("POST", "/os-networks", {"network": {}})
     (name,) = answer.body
     assert name == "computeFault"
-    assert answer.body[name]["message"].endswith("The network service manages networks.")
+    assert answer.body[name]["message"] == (
+        "POST /os-networks has been removed from the Compute API. The network service manages networks. "
+        "This resource is no longer available. No forwarding address is given."
+    )

@@ -49,8 +49,8 @@ def test_a_group_is_added_and_removed_by_name_and_by_id(
 ) -> None:
     assert names(demo, connected) == ["default"]
     for key in ("web", web["id"]):
-        for _ in range(2):
-            assert act(demo, connected, "addSecurityGroup", key).status == 202
+        assert act(demo, connected, "addSecurityGroup", key).status == 202
+        assert act(demo, connected, "addSecurityGroup", key).status == 400
         assert names(demo, connected) == ["default", "web"]
         assert {"name": "web"} in demo.get(f"/servers/{connected}")["server"]["security_groups"]
         assert act(demo, connected, "removeSecurityGroup", key).status == 202

@@ -221,8 +221,12 @@ def test_what_a_server_does_not_have_is_not_there(place: MetadataCloud) -> None:
         "/openstack/2012-08-10/password",
         "/openstack/content",
         "/openstack/content/0001",
-        "/latest/../latest",
+        "/latest/../none",
     ],
 )
 def test_a_path_that_leads_nowhere_is_not_found(guest: Guest, path: str) -> None:
     assert guest.request(path).status == 404
+
+
+def test_a_path_is_normalized(guest: Guest) -> None:
+    assert guest.lines("/latest/../latest") == ["meta-data/", "user-data"]

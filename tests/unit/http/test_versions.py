@@ -121,7 +121,6 @@ NEW, OLD = "HTTP_OPENSTACK_API_VERSION", "HTTP_X_OPENSTACK_NOVA_API_VERSION"
         ({}, (2, 1)),
         ({NEW: "compute 2.2"}, (2, 2)),
         ({NEW: "compute latest"}, (2, 104)),
-        ({NEW: "compute LATEST"}, (2, 104)),
         ({NEW: "Compute 2.2"}, (2, 2)),
         ({NEW: "volume 3.1, compute 2.2, image 2.9"}, (2, 2)),
         ({NEW: "compute 2.1, compute 2.2"}, (2, 2)),
@@ -150,7 +149,9 @@ def test_the_headers_choose(headers: dict[str, str], version: tuple[int, int]) -
     ]
 
 
-@pytest.mark.parametrize("text", ["compute 2", "compute 2.01", "compute abc", "compute 2.1 2.2", "compute 2.1.1"])
+@pytest.mark.parametrize(
+    "text", ["compute 2", "compute 2.01", "compute abc", "compute 2.1 2.2", "compute 2.1.1", "compute LATEST"]
+)
 def test_a_malformed_header_is_refused_without_an_echo(text: str) -> None:
     found = Negotiator(COMPUTE).negotiate({NEW: text})
     assert isinstance(found.error, VersionMalformed)
