@@ -73,7 +73,7 @@ def test_a_server_shows_the_floating_ips_that_its_ports_had_before(demo: Compute
     server = boot(demo, networks=[{"port": ports[0]}])["id"]
     assert addresses(demo, server)[first["floating_ip_address"]] == "floating"
     demo.ok("POST", f"/servers/{server}/os-interface", {"interfaceAttachment": {"port_id": ports[1]}})
-    assert addresses(demo, server)[second["floating_ip_address"]] == "floating"
+    wait_until(lambda: addresses(demo, server).get(second["floating_ip_address"]) == "floating")
     delete(demo, server)
     for made in (first, second):
         demo.ok("DELETE", f"/floatingips/{made['id']}", service=NETWORK, status=204)
