@@ -1,0 +1,89 @@
+"""The two clouds: Nova as `tests/openstack/cloud` starts it, and Kilonova in this process."""
+
+import os
+from collections.abc import Callable
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import requests
+
+from kilonova.http.transport import WsgiTransport
+from kilonova.wiring import all_in_one
+from tests.http.compute.cloud import BASE, PASSWORD
+from tests.scenario.running_cloud import settings
+
+METADATA_SECRET = "laboratory"
+CONFIG = f"""
+[neutron]
+metadata_proxy_shared_secret = {METADATA_SECRET}
+[api]
+metadata_cache_expiration = 0
+"""
+
+
+@dataclass(frozen=True)
+class Cloud:
+    """A cloud under test.
+
+    send: a function (method, URL, headers, bytes or None) that returns the status, the headers and the body.
+    endpoints: the URL of each service. `legacy` is the Compute API under /v2, and `root` its list of versions.
+    poll_s: the time between two requests that wait for a state.
+    """
+
+    send: Callable
+    endpoints: dict[str, str]
+    admin_password: str
+    poll_s: float
+
+
+def _build_endpoints(root, **others):
+    return {"compute": f"{root}/v2.1", "legacy": f"{root}/v2", "root": root} | others
+
+
+def connect_to_nova():
+    """Return the real Nova. This works only on the controller of its cloud."""
+    session = requests.Session()
+    session.trust_env = False
+    session.headers.clear()
+
+    def send(method, url, headers, body):
+        encoded = {name: value.encode() for name, value in headers.items()}
+        response = session.request(
+            method, url, headers=encoded, data=body, verify=os.environ["OS_CACERT"], allow_redirects=False, timeout=120
+        )
+        return response.status_code, response.headers, response.content
+
+    endpoints = _build_endpoints(
+        "http://controller:8774",
+        metadata="http://controller:8775",
+        identity=os.environ["OS_AUTH_URL"],
+        image="http://controller:9292/v2",
+        network="http://controller:9696/v2.0",
+        volume="http://controller:8776/v3",
+    )
+    return Cloud(send, endpoints, os.environ["OS_PASSWORD"], poll_s=0.15)
+
+
+@contextmanager
+def start_kilonova(directory: Path, cloud_databases=None, config=""):
+    """Run Kilonova with the hosts and networks that Nova's cloud has. It opens no socket."""
+    with cloud_databases.held() if cloud_databases else nullcontext():
+        if cloud_databases:
+            cloud_databases.empty()
+        config = (cloud_databases.config if cloud_databases else "") + CONFIG + config
+        chosen = settings(directory, hosts=3, config=config)
+        cloud = all_in_one(replace(chosen, private_cidr="10.0.0.0/16", public_cidr="172.24.4.0/24"))
+        endpoints = _build_endpoints(
+            f"{BASE}/compute",
+            metadata=f"{BASE}/metadata",
+            identity=f"{BASE}/identity/v3",
+            image=f"{BASE}/image/v2",
+            network=f"{BASE}/networking/v2.0",
+            volume=f"{BASE}/volume/v3",
+        )
+        try:
+            cloud.start(listen=False)
+            yield Cloud(WsgiTransport(cloud.app).send, endpoints, PASSWORD, poll_s=0.003)
+        finally:
+            cloud.stop()

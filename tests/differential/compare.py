@@ -1,0 +1,43 @@
+"""Finds the differences between Nova's and Kilonova's normalized results."""
+
+from dataclasses import dataclass
+
+from tests.differential.cases import Case, Request
+
+MISSING = "<missing>"
+
+
+@dataclass(frozen=True)
+class Difference:
+    """One value that differs. path: where it is in the result, such as `body.server.name`; `*` is an item of a list."""
+
+    case: Case
+    request: Request
+    path: str
+    nova: object
+    kilonova: object
+
+    def __str__(self):
+        values = f"Nova {self.nova!r:.300}, Kilonova {self.kilonova!r:.300}"
+        return f"{self.case.label}\n    {self.request!s:.400}\n    {self.path}: {values}"
+
+
+def _compare_values(path, nova, kilonova):
+    if isinstance(nova, dict) and isinstance(kilonova, dict):
+        for key in sorted({*nova, *kilonova}):
+            yield from _compare_values((*path, key), nova.get(key, MISSING), kilonova.get(key, MISSING))
+    elif isinstance(nova, list) and isinstance(kilonova, list) and len(nova) == len(kilonova):
+        for items in zip(nova, kilonova, strict=True):
+            yield from _compare_values((*path, "*"), *items)
+    elif nova != kilonova or type(nova) is not type(kilonova):
+        yield ".".join(path), nova, kilonova
+
+
+def compare(case, nova, kilonova):
+    """Yield the differences in the results of a case. After a different status, the rest is not comparable."""
+    for request, expected, actual in zip(case.requests, nova, kilonova, strict=True):
+        if expected["status"] != actual["status"]:
+            yield Difference(case, request, "status", expected["status"], actual["status"])
+            return
+        for found in _compare_values((), expected, actual):
+            yield Difference(case, request, *found)
