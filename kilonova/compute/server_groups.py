@@ -57,10 +57,10 @@ def list_page(api: ApiContext, project_id: str | None, start: int, size: int) ->
     return _to_server_groups(api, server_groups.list_all(api.cells.api, project_id)[start : start + size])
 
 
-def find(api: ApiContext, uuid: str) -> ServerGroup:
-    """Return a group of any project. Raises GroupNotFound."""
+def find(api: ApiContext, ctx: Context, uuid: str) -> ServerGroup:
+    """Return a group of the caller's project, or of any project for administrators. Raises GroupNotFound."""
     row = server_groups.get(api.cells.api, ids.canonical_uuid(uuid)) if ids.is_uuid_like(uuid) else None
-    if row is None:
+    if row is None or not (ctx.is_admin or row.project_id == ctx.project_id):
         raise GroupNotFound(group=uuid)
     return _to_server_groups(api, [row])[0]
 
@@ -113,7 +113,7 @@ def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping
             raise RulesInvalid(policy=policy)
         text = json.dump_str(dict(rules))
         server_groups.insert(connection, uuid, name, policy, text, project, ctx.user_id)
-    return find(api, uuid)
+    return find(api, ctx, uuid)
 
 
 def delete(api: ApiContext, group: ServerGroup) -> None:

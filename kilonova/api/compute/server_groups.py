@@ -8,7 +8,7 @@ from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import server_groups
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.server_groups import ServerGroup
-from kilonova.http.fields import NAME, NONNEG, POSINT, Arr, Enum, Field, Obj, Param, Query, wrap
+from kilonova.http.fields import NONNEG, POSINT, UNSTRIPPED_NAME, Arr, Enum, Field, Obj, Param, Query, wrap
 from kilonova.http.operation import Op, Request
 from kilonova.http.response_types import LABELS, OBJECT, TEXTS
 from kilonova.http.views import Out, View
@@ -21,7 +21,7 @@ _POLICY = Enum("anti-affinity", "affinity", ("soft-anti-affinity", "2.15"), ("so
 CREATE = wrap(
     "server_group",
     Obj(
-        Field("name", NAME, required=True),
+        Field("name", UNSTRIPPED_NAME, required=True),
         Field("policies", Arr(_POLICY, 1, 1, unique=True), required=True, until="2.63"),
         Field("policy", _POLICY, required=True, since="2.64"),
         Field("rules", Obj(Field("max_server_per_host", POSINT)), since="2.64"),
@@ -46,7 +46,7 @@ GROUP = View(
 
 def find_group(req: ComputeRequest) -> ServerGroup:
     """Return the server group that the URL path identifies."""
-    return server_groups.find(req.api, req.path["id"])
+    return server_groups.find(req.api, req.ctx, req.path["id"])
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
@@ -64,7 +64,7 @@ def create(req: ComputeRequest) -> dict[str, Any]:
     """Create a server group."""
     body = req.body["server_group"]
     policy = body["policy"] if "policy" in body else body["policies"][0]
-    group = server_groups.create(req.api, req.ctx, body["name"].strip(), policy, body.get("rules", {}))
+    group = server_groups.create(req.api, req.ctx, body["name"], policy, body.get("rules", {}))
     return {"server_group": GROUP.render(group, req)}
 
 

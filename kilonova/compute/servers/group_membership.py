@@ -32,7 +32,7 @@ def resolve_group_hint(api: ApiContext, ctx: Context, hint: list[str] | None) ->
     """Return the server group named by the scheduler hint `group`, with its members. Raises GroupUnusable."""
     if not hint:
         return None
-    row = server_groups.get(api.cells.api, hint[0])
+    row = server_groups.get(api.cells.api, hint[0].lower())
     if row is None or not (ctx.is_admin or row.project_id == ctx.project_id):
         raise GroupUnusable(group=hint[0])
     members = server_groups.list_members(api.cells.api, row.id)

@@ -102,3 +102,8 @@ def test_the_quota_of_a_class_and_an_action_ignore_unknown_members(admin: Comput
     reboot = {"reboot": {"type": "HARD", "colour": "red"}}
     assert admin.status("POST", f"/servers/{unknown}/action", reboot) == 400
     assert admin.status("POST", f"/servers/{unknown}/action", reboot, service=LEGACY) == 404
+
+
+def test_white_space_around_the_name_of_a_server_group_is_refused(demo: ComputeClient) -> None:
+    body = {"server_group": {"name": " spaced ", "policies": ["affinity"]}}
+    assert "white space" in demo.refused(400, "POST", "/os-server-groups", body, service=LEGACY)

@@ -70,8 +70,8 @@ def test_a_group_belongs_to_its_project(
 ) -> None:
     made = make()
     path = f"/os-server-groups/{made['id']}"
-    alt.refused(403, "GET", path)
-    alt.refused(403, "DELETE", path)
+    alt.refused(404, "GET", path)
+    alt.refused(404, "DELETE", path)
     reader.refused(403, "DELETE", path)
     assert reader.get(path)["server_group"]["id"] == made["id"]
     assert admin.get(path)["server_group"]["id"] == made["id"]
@@ -97,12 +97,13 @@ def test_lists_are_cut_by_offset_and_limit(make: Make, demo: ComputeClient) -> N
     demo.at("2.75").refused(400, "GET", "/os-server-groups?marker=x")
 
 
-def test_members_are_the_existing_servers(make: Make, demo: ComputeClient) -> None:
+@pytest.mark.parametrize("spell", [str.lower, str.upper], ids=["lower", "upper"])
+def test_members_are_the_existing_servers(make: Make, demo: ComputeClient, spell: Callable[[str], str]) -> None:
     group = make(policy="affinity")["id"]
     image = demo.get("/v2/images", service="/image")["images"][0]["id"]
     body = {
         "server": {"name": "m", "flavorRef": "42", "imageRef": image, "networks": "none"},
-        "os:scheduler_hints": {"group": group},
+        "os:scheduler_hints": {"group": spell(group)},
     }
     server = demo.at("2.37").ok("POST", "/servers", body)["server"]["id"]
     path = f"/os-server-groups/{group}"
