@@ -23,7 +23,10 @@ TAG_REQUIRED = frozenset(("volume-extended", "power-update", "accelerator-reques
 
 @dataclass(frozen=True, slots=True)
 class EventResult:
-    """An external event and its result code: 200, 400, 404 or 422."""
+    """An external event and its result code: 200, 400, 404 or 422.
+
+    status: whether the event was accepted, "completed" or "failed". It is not the status that the sender reported.
+    """
 
     name: str
     server: str
@@ -49,13 +52,13 @@ def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str,
         code = 200
         if server not in hosts:
             code = 404
-        elif hosts[server] is None and not _is_unshelving(api, mappings[server].cell_uuid or "", server):
-            code = 422
         elif name in TAG_REQUIRED and not tag:
             code = 400
+        elif hosts[server] is None and not _is_unshelving(api, mappings[server].cell_uuid or "", server):
+            code = 422
         else:
             accepted.append(Event(mappings[server].cell_uuid or "", server, name, tag or "", status))
-        results.append(EventResult(name, server, status if code == 200 else "failed", tag, code))
+        results.append(EventResult(name, server, "completed" if code == 200 else "failed", tag, code))
     awaited = tuple(event for event in accepted if event.name not in external_event_actions.EVENTS)
     if awaited:
         api.bus.cast(deliver_events, Events(awaited), ctx=ctx)

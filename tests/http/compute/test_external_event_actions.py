@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import ComputeClient
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.support.waiting import wait_until
 
 
@@ -48,3 +48,24 @@ def test_a_power_update_event_changes_the_power_state(
     told("POWER_ON")
     wait_until(lambda: state() == "ACTIVE")
     assert events_of(admin, server["id"]).count(("compute_power_update", "Success")) == 2
+
+
+def test_the_status_in_the_response_says_whether_an_event_was_accepted(
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]
+) -> None:
+    admin.ok("POST", "/flavors", {"flavor": {"name": "huge", "id": "huge", "ram": 64, "vcpus": 1, "disk": 900_000}})
+    without_host = boot(demo, flavorRef="huge")["id"]
+    plugged = {"name": "network-vif-plugged", "server_uuid": server["id"]}
+    expected = [
+        (plugged, "completed", 200),
+        (plugged | {"status": "failed"}, "completed", 200),
+        (plugged | {"status": "in-progress"}, "completed", 200),
+        (plugged | {"status": "completed", "server_uuid": "00000000-0000-4000-8000-000000000000"}, "failed", 404),
+        (plugged | {"status": "completed", "server_uuid": without_host}, "failed", 422),
+        ({"name": "power-update", "server_uuid": without_host}, "failed", 400),
+    ]
+    body = {"events": [event for event, _, _ in expected]}
+    results = admin.at("2.76").ok("POST", "/os-server-external-events", body, status=207)["events"]
+    assert results == [event | {"status": status, "code": code} for event, status, code in expected]
+    remove(demo, without_host)
+    admin.ok("DELETE", "/flavors/huge")
