@@ -102,7 +102,7 @@ def show(req: ServerRequest) -> dict[str, Any]:
 def update(req: ServerRequest) -> None:
     """Update an attachment's `delete_on_termination`, or swap its volume for another during a volume migration."""
     body, volume = req.body["volumeAttachment"], req.path["id"]
-    new = body["volumeId"] if body["volumeId"] != volume else None
+    new = body["volumeId"] if body["volumeId"] != volume or not req.flag("updatable") else None
     req.authorize(_RULE + ("update" if new is None else "swap"), req.target)
     if len(body) > 1 or new is None:
         volume_attachments.update_attachment(req.api, req.target, volume, body | {"volumeId": volume})
@@ -133,7 +133,7 @@ OPS: Final = (
     ),
     Op(
         "PUT", _PATH + "/{id}", update, also=(_RULE + "update", _RULE + "swap"), target=find_server, body=UPDATE,
-        ok=202, errors=(400, 404, 409),
+        ok=202, errors=(400, 404, 409), flags={"updatable": "2.85"},
     ),
     Op(
         "DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", target=find_server, ok=202,

@@ -76,3 +76,12 @@ def test_a_volume_is_not_replaced_by_itself_or_by_one_that_is_not_there(
     database.dispose()
     assert "it is attached" in itself
     assert nothing.startswith(f"Volume {'a' * 32} cannot replace volume {volume}: ")
+
+
+def test_an_update_with_the_same_volume_is_a_swap_before_2_85(
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], volume: str
+) -> None:
+    path, body = f"/servers/{server['id']}/os-volume_attachments/{volume}", {"volumeAttachment": {"volumeId": volume}}
+    demo.at("2.84").refused(403, "PUT", path, body)
+    assert "not being migrated" in admin.at("2.84").refused(409, "PUT", path, body)
+    demo.at("2.85").ok("PUT", path, body, status=202)
