@@ -27,9 +27,10 @@ def build_next_link(
     """
     if size <= 0 or count != size:
         return None
-    query = dict(parse_qsl(request.environ.get("QUERY_STRING", ""), keep_blank_values=True))
-    query["marker"] = marker
-    url = f"{request.collection_url}/{collection}?{urlencode(sorted(query.items()))}"
+    sent = parse_qsl(request.environ.get("QUERY_STRING", ""), keep_blank_values=True)
+    query = [*(pair for pair in sent if pair[0] != "marker"), ("marker", marker)]
+    query.sort(key=lambda pair: pair[0])  # the values of a repeated parameter, such as sort_key, keep their order
+    url = f"{request.collection_url}/{collection}?{urlencode(query)}"
     return [{"rel": "next", "href": url}]
 
 

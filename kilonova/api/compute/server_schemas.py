@@ -34,6 +34,7 @@ from kilonova.http.fields import (
     Query,
     Raw,
     Str,
+    Type,
     nullable,
     wrap,
 )
@@ -210,16 +211,20 @@ INVALID_ADMIN_FILTERS: Final = (
 _REGEX = Str(format="regex")
 _REGEX_FILTERS = frozenset((
     "name", "flavor", "node", "reservation_id", "availability_zone", "key_name", "hostname", "kernel_id", "ramdisk_id",
-    "launch_index", "locked_by", "root_device_name", "access_ip_v4", "access_ip_v6", "description",
+    "locked_by", "root_device_name", "access_ip_v4", "access_ip_v6", "description",
     "display_description", "display_name", "ip", "ip6", "created_at", "launched_at", "terminated_at", "power_state",
     "progress", "auto_disk_config", "config_drive",
 ))  # fmt: skip
-_TIMES = frozenset(("changes-since", "changes-before"))
+_FILTER_TYPES: Final[dict[str, Type]] = {
+    **dict.fromkeys(_REGEX_FILTERS, _REGEX),
+    **dict.fromkeys(("changes-since", "changes-before"), Str(format="date-time")),
+    **dict.fromkeys(("tags", "tags-any", "not-tags", "not-tags-any"), Str(1)),
+    "launch_index": AnyOf(Enum(""), _REGEX),
+}
 
 
 def _build_filter_param(name: str) -> Param:
-    kind = _REGEX if name in _REGEX_FILTERS else Str(format="date-time") if name in _TIMES else Str()
-    return Param(name, kind, many=True, since=ADMIN_FILTERS.since[name])
+    return Param(name, _FILTER_TYPES.get(name, Str()), many=True, since=ADMIN_FILTERS.since[name])
 
 
 LIST: Final = Query(

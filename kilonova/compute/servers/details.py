@@ -117,7 +117,7 @@ def load_details(
             faults.get(item.server.uuid),
             tags.get(item.server.uuid, item.request.tags if item.request else ()),
             extras.get(item.server.uuid, item.request.extra if item.request else NO_EXTRA),
-            statuses.get(item.server.host or "", ""),
+            "" if item.server.deleted else statuses.get(item.server.host or "", ""),
             (),
             specs.get(item.server.uuid),
             groups.get(item.server.uuid),

@@ -249,7 +249,7 @@ def _parse_filters(api: ApiContext, ctx: Context, query: ListRequest) -> ServerF
     for name, values in filters.items():
         if name in _EXACT:
             exact[_EXACT[name]] = [values[-1]]
-        elif name in _REGEX:
+        elif name in _REGEX and (name, values[-1]) != ("launch_index", ""):  # Nova lets only this pattern be empty
             regex[_REGEX[name]] = _validate_regex(name, values[-1])
     if not query.all_tenants:
         exact["project_id"] = [ctx.project_id]
@@ -279,12 +279,18 @@ def _parse_filters(api: ApiContext, ctx: Context, query: ListRequest) -> ServerF
         changed_before=before and before.replace(microsecond=999_999),  # clients see times of servers in seconds
         deleted=deleted,
         soft_deleted=_is_true(filters, "soft_deleted") if "soft_deleted" in filters else deleted is True,
-        locked=parse_boolean("locked", filters["locked"][-1]) if "locked" in filters else None,
+        locked=_parse_locked(filters["locked"][-1]) if "locked" in filters else None,
         tags=tags,
         tags_any=_parse_tags(filters, "tags-any"),
         not_tags=_parse_tags(filters, "not-tags"),
         not_tags_any=_parse_tags(filters, "not-tags-any"),
     )
+
+
+def _parse_locked(text: str) -> bool:
+    if not text.strip():
+        raise FilterInvalid(name="locked", why="it is empty.")
+    return parse_boolean("locked", text)
 
 
 def _is_true(filters: Mapping[str, list[str]], name: str) -> bool:
@@ -298,8 +304,8 @@ def _parse_deleted(filters: Mapping[str, list[str]], since: datetime | None, bef
 
 
 def _parse_tags(filters: Mapping[str, list[str]], name: str) -> list[str]:
-    """Return the distinct tags in a filter."""
-    return list(dict.fromkeys(tag for text in filters.get(name, ()) for tag in text.split(",") if tag))
+    """Return the distinct tags in the last value of a filter."""
+    return list(dict.fromkeys(filters[name][-1].split(","))) if name in filters else []
 
 
 def _parse_statuses(ctx: Context, query: ListRequest, names: list[str]) -> tuple[dict[str, Sequence[Any]], bool] | None:

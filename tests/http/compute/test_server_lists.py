@@ -69,3 +69,47 @@ def test_servers_with_the_same_value_are_sorted_by_time(demo: ComputeClient, fix
     first, second, third = fixed.values()
     assert listed(demo, "sort_key=display_name&sort_dir=asc&name=^[ab]$") == [second, first, third]
     assert listed(demo, "sort_key=display_name&sort_dir=desc&name=^[ab]$") == [third, first, second]
+
+
+def test_the_next_link_keeps_repeated_parameters_in_their_order(demo: ComputeClient, fixed: dict[str, str]) -> None:
+    first, second, third = fixed.values()
+    query = "sort_key=display_name&sort_dir=desc&sort_key=created_at&sort_dir=asc&status=ACTIVE&status=ERROR&limit=1"
+    found: list[str] = []
+    while (page := demo.get(f"/servers?{query}"))["servers"]:
+        found.append(page["servers"][0]["id"])
+        query = page["servers_links"][0]["href"].partition("?")[2]
+    assert found == [first, third, second]
+    assert query == (
+        f"limit=1&marker={second}&sort_dir=desc&sort_dir=asc&sort_key=display_name&sort_key=created_at"
+        "&status=ACTIVE&status=ERROR"
+    )
+
+
+def test_a_repeated_tag_filter_uses_its_last_value(demo: ComputeClient, fixed: dict[str, str]) -> None:
+    newer = demo.at("2.26")
+    first, second, third = fixed.values()
+    for server, tag in ((first, "x"), (second, "y")):
+        newer.ok("PUT", f"/servers/{server}/tags/{tag}")
+    for name in ("tags", "tags-any"):
+        assert listed(newer, f"{name}=x&{name}=y") == [second]
+    for name in ("not-tags", "not-tags-any"):
+        assert listed(newer, f"{name}=x&{name}=y") == [third, first]
+    assert listed(newer, "tags=,") == listed(newer, "tags=x,") == []
+
+
+@pytest.mark.parametrize("query", ["tags=", "tags-any=", "not-tags=", "not-tags-any=", "locked=", "locked=%20"])
+def test_an_empty_filter_on_tags_or_locks_is_refused(demo: ComputeClient, query: str) -> None:
+    assert query.partition("=")[0] in demo.at("2.73").refused(400, "GET", f"/servers?{query}")
+
+
+def test_an_empty_launch_index_matches_every_server(admin: ComputeClient, fixed: dict[str, str]) -> None:
+    assert set(listed(admin, "all_tenants=1&launch_index=")) == set(fixed.values())
+    assert listed(admin, "all_tenants=1&launch_index=7") == []
+
+
+def test_a_deleted_server_has_no_host_status(admin: ComputeClient, demo: ComputeClient) -> None:
+    server = boot(demo)["id"]
+    path = f"/servers/detail?all_tenants=1&uuid={server}"
+    assert [row["host_status"] for row in admin.at("2.16").get(path)["servers"]] == ["UP"]
+    remove(demo, server)
+    assert [row["host_status"] for row in admin.at("2.16").get(f"{path}&deleted=true")["servers"]] == [""]
