@@ -309,6 +309,7 @@ class Param:
     By default, the last value of a repeated parameter is used.
 
     many: keep all values instead.
+    first: use the first value that is not empty instead. Without one, the parameter is absent.
     once: reject a repeated parameter.
     words: the parameter's description in the OpenAPI document.
     """
@@ -320,6 +321,7 @@ class Param:
     since: str | None = None
     until: str | None = None
     words: str = ""
+    first: bool = False
 
     @property
     def range(self) -> VersionRange:

@@ -196,9 +196,10 @@ class QueryReader:
             raise QueryInvalid(text, report=error)
         result: dict[str, Any] = {}
         for name, raw_values in known_values.items():
-            convert = self._converters.get(name)
-            converted = [convert(value) for value in raw_values] if convert else raw_values
-            result[name] = converted if self._known[name].many else converted[-1]
+            param, convert = self._known[name], self._converters.get(name)
+            used = [value for value in raw_values if value][:1] if param.first else raw_values
+            if converted := [convert(value) for value in used] if convert else used:
+                result[name] = converted if param.many else converted[-1]
         if self._open:
             result |= {name: list(raw_values) for name, raw_values in values.items() if name not in self._known}
         return result

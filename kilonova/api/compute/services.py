@@ -85,7 +85,7 @@ def find_service(req: ComputeRequest) -> FoundService:
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services."""
-    entries = services.list_all(req.api, req.query.get("host"), req.query.get("binary"))
+    entries = services.list_all(req.api, req.query.get("host") or None, req.query.get("binary") or None)
     down = [entry for entry in entries if entry.service is None] if req.flag("down_cells") else []
     known = SERVICE.render_list([entry for entry in entries if entry.service is not None], req)
     return {"services": known + DOWN_CELL_SERVICE.render_list(down, req)}

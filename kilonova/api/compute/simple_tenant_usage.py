@@ -21,9 +21,9 @@ ProjectRequest = Request[ApiContext, dict[str, str]]
 
 _RULE = "os_compute_api:os-simple-tenant-usage:"
 
-_PERIOD = (Param("start"), Param("end"))
+_PERIOD = (Param("start", first=True), Param("end", first=True))
 _PAGE = (Param("limit", LIMIT.type, since="2.40"), Param("marker", MARKER.type, since="2.40"))
-LIST = Query((*_PERIOD, Param("detailed"), *_PAGE), strict="2.75")
+LIST = Query((*_PERIOD, Param("detailed", first=True), *_PAGE), strict="2.75")
 SHOW = Query((*_PERIOD, *_PAGE), strict="2.75")
 
 SERVER = View(

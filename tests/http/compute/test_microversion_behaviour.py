@@ -216,3 +216,9 @@ def test_2_27_and_2_46_headers_of_later_versions_are_sent_and_heard_at_every_ver
         assert answer.headers["x-openstack-request-id"] == answer.headers["x-compute-request-id"]
     older = demo.request("GET", "/flavors", OpenStack_API_Version="", X_OpenStack_Nova_API_Version="2.26")
     assert older.headers["openstack-api-version"] == "compute 2.26"
+
+
+def test_the_first_user_id_owns_the_key_pairs_from_2_10_on(demo: ComputeClient, alt: ComputeClient) -> None:
+    newer = demo.at("2.10")
+    assert newer.status("GET", f"/os-keypairs?user_id={demo.user}&user_id={alt.user}") == 200
+    assert newer.status("GET", f"/os-keypairs?user_id={alt.user}&user_id={demo.user}") == 403

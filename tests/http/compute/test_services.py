@@ -48,6 +48,11 @@ def test_what_a_service_shows_by_version(admin: ComputeClient) -> None:
     assert len(service(admin.at("2.53"))["id"]) == 36
 
 
+def test_an_empty_filter_counts_as_absent(admin: ComputeClient) -> None:
+    everything, filtered = (admin.get(f"/os-services{query}")["services"] for query in ("", "?host=&binary="))
+    assert [row["id"] for row in filtered] == [row["id"] for row in everything]
+
+
 def test_filters_are_exact(admin: ComputeClient) -> None:
     assert admin.get("/os-services?host=sim")["services"] == []
     assert admin.get("/os-services?binary=nova")["services"] == []

@@ -113,3 +113,11 @@ def test_an_invalid_period_is_rejected(admin: ComputeClient, period: str) -> Non
 def test_unknown_parameters_are_refused_from_2_75_on(admin: ComputeClient) -> None:
     assert admin.at("2.74").status("GET", f"{USAGE}?colour=red") == 200
     assert admin.at("2.75").status("GET", f"{USAGE}?colour=red") == 400
+
+
+def test_the_first_value_that_is_not_empty_counts(admin: ComputeClient, ran: list[str]) -> None:
+    query = f"start=&end=&detailed=&{DAY}&detailed=1&start=never&end=never&detailed=0"
+    usages = admin.get(f"{USAGE}?{query}")["tenant_usages"]
+    assert [(usage["total_hours"], len(usage["server_usages"])) for usage in usages] == [(36.0, 2), (6.0, 1)]
+    assert admin.status("GET", f"{USAGE}?start=2020-01-01T06:00:00&end=") == 200
+    assert admin.status("GET", f"{USAGE}?start=&end=") == 200
