@@ -44,3 +44,14 @@ def test_a_wrong_on_shared_storage_fails_the_evacuation_and_the_right_one_succee
         assert host_of(here, server) != source
         console = admin.ok("POST", f"/servers/{server}/action", {"os-getConsoleOutput": {}})["output"]
         assert f"boot {2 if shared else 1} at" in console  # the count is on the root disk
+
+
+def test_an_empty_password_is_returned_unless_the_disk_is_kept(tmp_path: Path) -> None:
+    with start_cloud(tmp_path / "state", hosts=2) as here:
+        server, _ = boot_with_volume(here.demo)
+        admin, path = here.admin.at("2.13"), f"/servers/{server}/action"
+        force_down(here, source := host_of(here, server))
+        admin.refused(400, "POST", path, {"evacuate": {"onSharedStorage": True, "adminPass": ""}})
+        assert admin.ok("POST", path, {"evacuate": {"onSharedStorage": False, "adminPass": ""}}) == {"adminPass": ""}
+        wait_for_status(admin, server, "ACTIVE")
+        assert host_of(here, server) != source

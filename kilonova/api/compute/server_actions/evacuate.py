@@ -9,7 +9,7 @@ from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers.evacuate import evacuate as start_evacuation
 from kilonova.http.fields import BOOL, FQDN, Field, Obj, Str
 from kilonova.http.operation import Op
-from kilonova.http.response_types import TEXT
+from kilonova.http.response_types import TEXT_OR_NONE
 from kilonova.http.versions import Since
 
 
@@ -33,6 +33,6 @@ OPS: Final = (
         "POST", "/servers/{id}/action", evacuate, action="evacuate", policy="os_compute_api:os-evacuate",
         target=find_server, body=_BODY, errors=(400, 403, 404, 409),
         flags={"empty_answer": "2.14", "scheduled": "2.29", "stopped": "2.95"},
-        response=Since(Obj(Field("adminPass", TEXT)), ("2.14", None)),
+        response=Since(Obj(Field("adminPass", TEXT_OR_NONE)), ("2.14", None)),
     ),
 )  # fmt: skip
