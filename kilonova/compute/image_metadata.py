@@ -63,5 +63,5 @@ def _change(
     for key in changes:
         if images.is_attribute(key):
             raise MetadataKeyReserved(key=key)
-    check_quota(api, ctx.project_id, after)
+    check_quota(api, ctx, after)
     return images.get_properties(api.images.as_user(ctx).update(image_id, changes, before.keys() - after.keys()))

@@ -85,7 +85,7 @@ def create(
     kind: ssh or x509. The quota is checked before the key, and again under the user's lock when the pair is stored.
     Raises KeypairsOverQuota, PublicKeyInvalid and KeypairExists.
     """
-    database, read_limits = api.cells.api, quotas.build_limits_reader(api, ctx.project_id)
+    database, read_limits = api.cells.api, quotas.build_caller_limits_reader(api, ctx)
     with database.read() as connection:
         _check_quota(api, connection, read_limits(connection), ctx, user_id)
     private = None

@@ -192,7 +192,7 @@ def _to_api_names(effective: Limits) -> Limits:
 
 def _read_usage(connection: Connection, project: str, user: str | None) -> Limits:
     used = quota_usage.get(connection, project, user or quota_usage.ALL_USERS)
-    groups = server_groups.count_for_project(connection, project)
+    groups = server_groups.count_for_project(connection, project, user)
     return {"instances": used.instances, "cores": used.cores, "ram": used.ram, "server_groups": groups}
 
 

@@ -111,16 +111,30 @@ def read_project_limits(connection: Connection, settings: ComputeSettings, proje
     return effective
 
 
+def read_user_limits(connection: Connection, settings: ComputeSettings, ctx: Context) -> Limits:
+    """Return the limits that are set for the caller within the project. Only the database driver has any."""
+    return quotas.get_user_limits(connection, ctx.project_id, ctx.user_id) if settings.quota_driver == DATABASE else {}
+
+
+def build_caller_limits_reader(api: ApiContext, ctx: Context) -> Callable[[Connection], Limits]:
+    """Return a function like that of `build_limits_reader`, which prefers the user's limits where they are lower."""
+    read_project = build_limits_reader(api, ctx.project_id)
+
+    def read(connection: Connection) -> Limits:
+        effective = read_project(connection)
+        for resource, limit in read_user_limits(connection, api.settings, ctx).items():
+            bounds = (effective.get(resource, -1), limit)
+            effective[resource] = min((bound for bound in bounds if bound >= 0), default=-1)
+        return effective
+
+    return read
+
+
 def get_caller_limits(api: ApiContext, ctx: Context) -> Limits:
     """Return the caller's limits: the project's, or the user's where lower; -1 is unlimited."""
-    read = build_limits_reader(api, ctx.project_id)
+    read = build_caller_limits_reader(api, ctx)
     with api.cells.api.read() as connection:
-        effective = read(connection)
-        has_user_limits = api.settings.quota_driver == DATABASE
-        user_limits = quotas.get_user_limits(connection, ctx.project_id, ctx.user_id) if has_user_limits else {}
-    for resource, limit in user_limits.items():
-        effective[resource] = min((bound for bound in (effective.get(resource, -1), limit) if bound >= 0), default=-1)
-    return effective
+        return read(connection)
 
 
 def fit_servers(

@@ -30,7 +30,7 @@ class RulesInvalid(Invalid):
 
 
 class GroupsOverQuota(OverQuota):
-    """The project has as many server groups as the quota allows."""
+    """The project or the user has as many server groups as the quota allows."""
 
     code = "groups_over_quota"
     message = (
@@ -108,6 +108,10 @@ def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping
         limit = read_limits(connection)["server_groups"]
         if 0 <= limit <= server_groups.count_for_project(connection, project):
             command = quotas.format_raise_command(api.settings, "server_groups", project)
+            raise GroupsOverQuota(limit=limit, command=command)
+        limit = quotas.read_user_limits(connection, api.settings, ctx).get("server_groups", -1)
+        if 0 <= limit <= server_groups.count_for_project(connection, project, ctx.user_id):
+            command = f"nova quota-update --user {ctx.user_id} --server-groups <number> {project}"
             raise GroupsOverQuota(limit=limit, command=command)
         if rules and policy != "anti-affinity":
             raise RulesInvalid(policy=policy)

@@ -51,6 +51,6 @@ OPTS = (
         "server_groups", default=10, min=-1, help="Default quota of server groups per project; -1 is unlimited."
     ),
     cfg.IntOpt(
-        "server_group_members", default=10, min=-1, help="Default quota of servers per server group; -1 is unlimited."
+        "server_group_members", default=10, min=-1, help="Default quota of a user's servers per group; -1 is unlimited."
     ),
 )

@@ -340,7 +340,7 @@ def _store(
     calls_cinder = boot_volumes.needs_cinder_calls(devices.devices, creates=token is None)
     order = ActionRecord(answered=not calls_cinder, sealed_token=token)
     fit = quotas.build_quota_check(api, ctx, spec)
-    read_limits = quotas.build_limits_reader(api, ctx.project_id) if spec.group is not None else None
+    read_limits = quotas.build_caller_limits_reader(api, ctx) if spec.group is not None else None
     with database.write() as connection:
         unique_names.lock(api, connection, ctx.project_id)
         count = fit(connection, request.min_count, most)
@@ -349,7 +349,7 @@ def _store(
         servers = [_build_numbered_server(server, index, count, request.hostname) for index in range(count)]
         unique_names.check(api, connection, ctx.project_id, [build_requests.display_name for build_requests in servers])
         if spec.group is not None and read_limits is not None:
-            join(connection, read_limits, spec.group.uuid, [build_requests.uuid for build_requests in servers])
+            join(connection, read_limits, spec.group.uuid, ctx.user_id, [server.uuid for server in servers])
         build_requests = [
             request_queries.BuildRequest(item, extra, _copy_devices(devices.devices), list(request.tags))
             for item in servers

@@ -39,9 +39,11 @@ def resolve_group_hint(api: ApiContext, ctx: Context, hint: list[str] | None) ->
     return GroupSpec(uuid=row.uuid, policy=row.policy, rules=msgspec.json.decode(row.rules), members=tuple(members))
 
 
-def join(connection: Connection, read_limits: Callable[[Connection], Limits], group: str, servers: list[str]) -> None:
-    """Add servers to a group, in the transaction that creates them. Raises GroupOverQuota."""
+def join(
+    connection: Connection, read_limits: Callable[[Connection], Limits], group: str, user_id: str, servers: list[str]
+) -> None:
+    """Add a user's servers to a group, in the transaction that creates them. Raises GroupOverQuota."""
     limit = read_limits(connection)["server_group_members"]
-    if limit >= 0 and server_groups.count_members(connection, group) + len(servers) > limit:
+    if limit >= 0 and server_groups.count_members(connection, group, user_id) + len(servers) > limit:
         raise GroupOverQuota(limit=limit)
     server_groups.add(connection, group, servers)

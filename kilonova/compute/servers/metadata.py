@@ -40,7 +40,7 @@ def change_metadata(
             raise MetadataItemNotFound
         changed = {} if replace else {key: value for key, value in server.metadata.items() if key != remove}
         changed |= add or {}
-        check_quota(api, server.project_id, changed)
+        check_quota(api, ctx, changed)
         with api.cells.database(cell).write() as connection:
             if servers.update(connection, server.uuid, {"metadata": changed}, version=server.version):
                 return changed
@@ -53,10 +53,8 @@ def change_metadata(
     )
 
 
-def check_quota(api: ApiContext, project_id: str, metadata: dict[str, str]) -> None:
-    """Raise MetadataOverQuota if one server or image of the project may not have so many metadata items."""
-    read_limits = quotas.build_limits_reader(api, project_id)
-    with api.cells.api.read() as connection:
-        limit = read_limits(connection)["metadata_items"]
+def check_quota(api: ApiContext, ctx: Context, metadata: dict[str, str]) -> None:
+    """Raise MetadataOverQuota if the caller may not give one server or image so many metadata items."""
+    limit = quotas.get_caller_limits(api, ctx)["metadata_items"]
     if 0 <= limit < len(metadata):
         raise MetadataOverQuota(limit=limit)

@@ -23,6 +23,7 @@ _COUNT = (
     .select_from(instance_group_member.join(instance_groups, _M.group_id == _G.id))
     .join(instance_mappings, instance_mappings.c.instance_uuid == _M.instance_uuid)
     .where(_G.uuid == sa.bindparam("b_uuid"), instance_mappings.c.queued_for_delete.is_(False))
+    .where(instance_mappings.c.user_id == sa.bindparam("b_user"))
 )
 _INSERT_MEMBER = sa.insert(instance_group_member)
 _GROUP_OF = (
@@ -51,9 +52,9 @@ def find_for_server(database: Database, server: str) -> str | None:
         return group_uuid
 
 
-def count_members(connection: Connection, uuid: str) -> int:
-    """Return the number of a group's members, without servers that are being deleted."""
-    return int(connection.execute(_COUNT, {"b_uuid": uuid}).scalar_one())
+def count_members(connection: Connection, uuid: str, user_id: str) -> int:
+    """Return the number of a user's servers in a group, without those that are being deleted."""
+    return int(connection.execute(_COUNT, {"b_uuid": uuid, "b_user": user_id}).scalar_one())
 
 
 def add(connection: Connection, uuid: str, servers: Sequence[str]) -> None:
@@ -74,6 +75,7 @@ _MEMBERS_OF = (
     .order_by(_M.id)
 )
 _COUNT_OF = sa.select(sa.func.count()).select_from(instance_groups).where(_G.project_id == sa.bindparam("b_project"))
+_COUNT_OF_USER = _COUNT_OF.where(_G.user_id == sa.bindparam("b_user"))
 _INSERT = sa.insert(instance_groups)
 _INSERT_POLICY = sa.insert(instance_group_policy)
 _DELETE = sa.delete(instance_groups).where(_G.uuid == sa.bindparam("b_uuid"))
@@ -96,9 +98,10 @@ def get_members_by_group(database: Database, group_ids: Sequence[int]) -> dict[i
     return by_group
 
 
-def count_for_project(connection: Connection, project_id: str) -> int:
-    """Return the number of a project's groups."""
-    return int(connection.execute(_COUNT_OF, {"b_project": project_id}).scalar_one())
+def count_for_project(connection: Connection, project_id: str, user_id: str | None = None) -> int:
+    """Return the number of a project's groups; with a user, of those that this user has created."""
+    statement = _COUNT_OF_USER if user_id else _COUNT_OF
+    return int(connection.execute(statement, {"b_project": project_id, "b_user": user_id}).scalar_one())
 
 
 def insert(

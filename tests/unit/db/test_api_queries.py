@@ -129,10 +129,8 @@ def test_a_group_of_servers_counts_its_members_and_goes_with_them(api: Database)
                 for server in ("s1", "s2")
             ],
         )
-        assert (server_groups.count_members(connection, one), server_groups.count_for_project(connection, "p")) == (
-            1,
-            1,
-        )
+        assert [server_groups.count_members(connection, one, user) for user in ("u", "another")] == [1, 0]
+        assert server_groups.count_for_project(connection, "p") == 1
     found = server_groups.get(api, one)
     assert found is not None
     assert (found.policy, found.rules) == ("anti-affinity", '{"max_server_per_host": 2}')

@@ -38,7 +38,7 @@ def create_backup(req: ServerRequest) -> Response:
 def _get_metadata(req: ServerRequest) -> dict[str, str]:
     metadata: dict[str, str] = req.body.get("metadata", {})
     if metadata and not req.flag("any_metadata"):
-        server_metadata.check_quota(req.api, str(req.ctx.project_id), metadata)
+        server_metadata.check_quota(req.api, req.ctx, metadata)
     return metadata
 
 
