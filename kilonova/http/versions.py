@@ -194,8 +194,8 @@ class Versions:
             elif len(words) > 2 and words[0].lower() == self.service:
                 version = part.strip()[len(words[0]) :].strip()
         if version is None and self.legacy_header:
-            text = str(environ.get("HTTP_" + self.legacy_header.upper().replace("-", "_"), ""))
-            version = text.split(",")[-1].strip() or None
+            text = environ.get("HTTP_" + self.legacy_header.upper().replace("-", "_"))
+            version = None if text is None else str(text).split(",")[-1].strip()
         return version
 
 

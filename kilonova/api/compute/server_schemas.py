@@ -26,6 +26,7 @@ from kilonova.http.fields import (
     Any_,
     AnyOf,
     Arr,
+    Converted,
     Enum,
     Field,
     Int,
@@ -227,9 +228,10 @@ def _build_filter_param(name: str) -> Param:
     return Param(name, _FILTER_TYPES.get(name, Str()), many=True, since=ADMIN_FILTERS.since[name])
 
 
+_SORT_DIR: Final = Converted(Str(pattern=r"^\s*(asc|desc)\s*$"), str.strip)
 LIST: Final = Query(
     (
-        LIMIT, MARKER, Param("sort_key", SORT_KEY, many=True), Param("sort_dir", Enum("asc", "desc"), many=True),
+        LIMIT, MARKER, Param("sort_key", SORT_KEY, many=True), Param("sort_dir", _SORT_DIR, many=True),
         Param("all_tenants", Str()), *[_build_filter_param(name) for name in ADMIN_FILTERS.since],
     ),
     strict="2.75",

@@ -35,7 +35,12 @@ def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) 
 
     user: a request context with a token, whose project will own the volume.
     """
-    fields: Doc = {"name": "", "metadata": {DEVICE_METADATA_KEY: device.uuid}, "volume_type": device.volume_type}
+    fields: Doc = {
+        "name": f"{server.uuid}-blank-vol" if device.source_type == "blank" else "",
+        "description": "",
+        "metadata": {DEVICE_METADATA_KEY: device.uuid},
+        "volume_type": device.volume_type,
+    }
     if device.source_type == "image":
         fields["imageRef"] = device.image_id
     elif device.source_type == "snapshot":

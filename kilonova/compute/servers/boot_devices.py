@@ -68,6 +68,7 @@ def from_request(
     source = image or _find_root_volume_image(api, ctx, requested)
     devices = _add_flavor_disks(_add_image_devices(requested, source, root_name, needs_root=bool(modern)), flavor)
     _check_order(devices)
+    _check_names(devices)
     _check_local(api, devices, flavor)
     root = next(device for device in devices if device.boot_index == 0)
     volumes = _fetch_volumes(api, ctx, devices)
@@ -160,6 +161,11 @@ def _check_order(devices: list[BlockDevice]) -> None:
         raise DeviceInvalid(why=f"boot indexes must be 0, 1, 2 … without gaps or repetitions, not {order}.")
 
 
+def _check_names(devices: list[BlockDevice]) -> None:
+    if any(len(device.device_name or "") > device_names.MAX_LENGTH for device in devices):
+        raise DeviceInvalid(why=f"a device_name, with /dev/, has more than {device_names.MAX_LENGTH} characters.")
+
+
 def _check_local(api: ApiContext, devices: list[BlockDevice], flavor: FlavorSpec) -> None:
     limit = api.settings.max_local_block_devices
     if 0 <= limit < sum(device.destination_type == "local" for device in devices):
@@ -232,7 +238,8 @@ def _resolve_size(
         if device.volume_id:
             size = int(volumes[device.volume_id]["size"])
         elif device.snapshot_id:
-            size = size or int(api.volumes.show_snapshot(ctx, device.snapshot_id)["size"])
+            snapshot = api.volumes.show_snapshot(ctx, device.snapshot_id)
+            size = size or int(snapshot["size"])
         elif device.image_id:
             fetch_active(api, ctx, device.image_id)
     except SnapshotNotFound:

@@ -7,6 +7,7 @@ from itertools import count, product
 from string import ascii_lowercase
 
 ROOT = "/dev/vda"
+MAX_LENGTH = 255
 
 
 def to_path(name: str | None) -> str | None:

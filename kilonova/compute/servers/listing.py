@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kilonova.cells.cell_databases import Cell
+from kilonova.cells.cell_databases import CELL0, Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
 from kilonova.compute.pagination import MarkerNotFound
@@ -135,6 +135,11 @@ def list_page(api: ApiContext, ctx: Context, query: ListRequest) -> list[FoundSe
     return (down_cells.list_partial_servers(api, down, project, query.limit) + results)[: query.limit]
 
 
+def _needs_host(server_filter: ServerFilter) -> bool:
+    """Return whether a filter asks for a value that a server gets only on its first host."""
+    return bool(server_filter.addresses) or "root_device_name" in server_filter.regex
+
+
 def _query_cells(
     api: ApiContext, server_filter: ServerFilter, order: Order, remaining: int, after: Server | None
 ) -> tuple[list[FoundServer], list[Cell]]:
@@ -142,6 +147,8 @@ def _query_cells(
     cells: dict[str, list[Server]] = {}
     down: list[Cell] = []
     for cell in api.cells.list_all():
+        if cell.uuid == CELL0 and _needs_host(server_filter):
+            continue
         found = query_cell(
             cell, lambda database: server_lists.list_page(database, server_filter, order, remaining, after)
         )
@@ -179,8 +186,8 @@ def _find_marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bo
 def _list_build_requests(
     api: ApiContext, ctx: Context, query: ListRequest, server_filter: ServerFilter, order: Order, marker: str | None
 ) -> list[FoundServer]:
-    if server_filter.addresses:
-        return []  # servers without a cell have no addresses yet
+    if _needs_host(server_filter):
+        return []
     project = None if query.all_tenants else ctx.project_id
     requests = {request.server.uuid: request for request in build_requests.list_pending(api.cells.api, project)}
     # These servers have no id yet, so their position in the list, which has the newest first, breaks ties.
@@ -273,7 +280,9 @@ def _parse_filters(api: ApiContext, ctx: Context, query: ListRequest) -> ServerF
         exact=exact,
         regex=regex,
         addresses={
-            version: _validate_regex(name, filters[name][-1]) for name, version in _ADDRESSES.items() if name in filters
+            version: _validate_regex(name, filters[name][-1].strip() or filters[name][-1])
+            for name, version in _ADDRESSES.items()
+            if name in filters
         },
         changed_since=since,
         changed_before=before and before.replace(microsecond=999_999),  # clients see times of servers in seconds

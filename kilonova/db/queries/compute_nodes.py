@@ -152,18 +152,6 @@ def get_statistics(connection: Connection) -> dict[str, int]:
 
 # -- changes
 
-_USE = (
-    compute_nodes.update()
-    .where(compute_nodes.c.host == sa.bindparam("of_host"))
-    .values(
-        vcpus_used=sa.bindparam("new_vcpus"),
-        memory_mb_used=sa.bindparam("new_memory"),
-        local_gb_used=sa.bindparam("new_disk"),
-        running_vms=sa.bindparam("new_guests"),
-        free_ram_mb=compute_nodes.c.memory_mb - sa.bindparam("new_memory", type_=sa.Integer),
-        free_disk_gb=compute_nodes.c.local_gb - sa.bindparam("new_disk", type_=sa.Integer),
-    )
-)
 _FAILED = (
     compute_nodes.update()
     .where(compute_nodes.c.host == sa.bindparam("of_host"))

@@ -80,6 +80,11 @@ def test_an_unknown_device_type_or_bus_is_refused(demo: ComputeClient, field: st
     assert f"'{value}' is unknown" in refuse_create(demo, imageRef=image(demo), block_device_mapping_v2=[device])
 
 
+def test_a_device_name_that_is_too_long_with_its_prefix_is_refused(demo: ComputeClient) -> None:
+    old = {"virtual_name": "ephemeral0", "volume_size": 1, "device_name": "a" * 251}
+    assert "more than 255" in refuse_create(demo, imageRef=image(demo), block_device_mapping=[old])
+
+
 @pytest.mark.parametrize(
     ("specs", "properties", "words"),
     [
