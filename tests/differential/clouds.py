@@ -5,6 +5,7 @@ from collections.abc import Callable
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
+from unittest import mock
 
 import requests
 
@@ -15,6 +16,8 @@ from tests.scenario.running_cloud import settings
 
 METADATA_SECRET = "laboratory"
 CONFIG = f"""
+[DEFAULT]
+report_interval = 1
 [neutron]
 metadata_proxy_shared_secret = {METADATA_SECRET}
 [api]
@@ -73,7 +76,8 @@ def start_kilonova(directory: Path, cloud_databases=None, config=""):
             cloud_databases.empty()
         config = (cloud_databases.config if cloud_databases else "") + CONFIG + config
         chosen = settings(directory, hosts=3, config=config)
-        cloud = all_in_one(replace(chosen, private_cidr="10.0.0.0/16", public_cidr="172.24.4.0/24"))
+        with mock.patch("socket.gethostname", return_value="controller"):  # the conductor's host
+            cloud = all_in_one(replace(chosen, private_cidr="10.0.0.0/16", public_cidr="172.24.4.0/24"))
         endpoints = _build_endpoints(
             f"{BASE}/compute",
             metadata=f"{BASE}/metadata",

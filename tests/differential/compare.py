@@ -22,10 +22,18 @@ class Difference:
         return f"{self.case.label}\n    {self.request!s:.400}\n    {self.path}: {values}"
 
 
+def _get_ids(value):
+    """Return the ids of a list of resources, and None for another value."""
+    is_resources = isinstance(value, list) and all(isinstance(item, dict) and "id" in item for item in value)
+    return [item["id"] for item in value] if is_resources else None
+
+
 def _compare_values(path, nova, kilonova):
     if isinstance(nova, dict) and isinstance(kilonova, dict):
         for key in sorted({*nova, *kilonova}):
             yield from _compare_values((*path, key), nova.get(key, MISSING), kilonova.get(key, MISSING))
+    elif _get_ids(nova) != _get_ids(kilonova) and None not in (_get_ids(nova), _get_ids(kilonova)):
+        yield ".".join((*path, "ids")), _get_ids(nova), _get_ids(kilonova)
     elif isinstance(nova, list) and isinstance(kilonova, list) and len(nova) == len(kilonova):
         for items in zip(nova, kilonova, strict=True):
             yield from _compare_values((*path, "*"), *items)

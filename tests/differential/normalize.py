@@ -13,16 +13,16 @@ CLIENT_PHRASES = (
 _TRANSPORT_HEADERS = frozenset(("connection", "content-length", "date", "keep-alive", "server", "transfer-encoding"))
 _BY_TYPE = frozenset((
     # generated
-    "hostId", "private_key", "random_seed", "traceback", "details", "OS-EXT-SRV-ATTR:instance_name",
+    "hostId", "private_key", "random_seed", "traceback", "details",
     # measured
     "hours", "uptime", "total_hours", "total_local_gb_usage", "total_memory_mb_usage", "total_vcpus_usage",
     # of the hypervisor
     "cpu_info", "hypervisor_type", "hypervisor_version", "host_ip", "dest_host", "output", "disk_available_least",
-    "free_disk_gb", "free_ram_mb", "local_gb", "local_gb_used", "memory_mb_used", "current_workload",
 ))  # fmt: skip
 """Members of which only the type is compared."""
 _UNORDERED = frozenset((
-    "aggregates", "availabilityZoneInfo", "extensions", "flavor_access", "hosts", "hypervisors", "interfaceAttachments",
+    "aggregates", "availabilityZoneInfo", "extensions", "flavor_access", "hosts", "hosts_not_run", "hypervisors",
+    "interfaceAttachments",
     "members", "networks", "rules", "security_groups", "services", "tags",
 ))  # fmt: skip
 """Lists whose order Nova leaves to a database or another service."""
@@ -38,15 +38,18 @@ _PATTERNS = tuple((re.compile(pattern), replacement) for pattern, replacement in
     (r"\b172\.24\.4\.\d+", "<floating ip address>"),
     (r"\br-[0-9a-z]{8}\b", "<reservation>"),
     (r"\bi-[0-9a-f]{8}\b", "<ec2 id>"),
+    (r"^instance-[0-9a-f]{8}$", "<instance name>"),
     (r"\btap[0-9a-f]{8}-[0-9a-f]{2}\b", "<tap>"),
+    (r"^/dev/[sv]d", "/dev/<bus>d"),  # Nova's fake driver has no virtio
     (r"^[0-9a-f]{32}$", "<hex>"),
 ))  # fmt: skip
+_LONG_ID = re.compile("[0-9a-z-]{12,}")
 _GENERATED_PASSWORD = re.compile("[0-9A-Za-z]{12}")
 
 
 class _Normalizer:
     def __init__(self, names):
-        ids = {value: name for name, value in reversed(names.items()) if isinstance(value, str) and len(value) >= 12}
+        ids = {value: name for name, value in reversed(names.items()) if _LONG_ID.fullmatch(str(value))}
         ids = {value.upper(): name.upper() for value, name in ids.items()} | ids
         self._names = ids
         self._ids = re.compile("|".join(map(re.escape, sorted(ids, key=len, reverse=True))))
@@ -105,7 +108,7 @@ def sort(items):
 
     def get_key(item):
         names = (
-            ("hypervisor_hostname", "binary", "host", "host_name", "alias", "name", "id")
+            ("zoneName", "hypervisor_hostname", "binary", "host", "host_name", "alias", "name", "id")
             if isinstance(item, dict)
             else ()
         )

@@ -76,7 +76,7 @@ _service = partial(
     undo=(Request("PUT", _SERVICE, {"status": "enabled", "forced_down": False}, user="admin"),),
 )
 _HYPERVISORS = {"limit": "3", "marker": UNKNOWN, "hypervisor_hostname_pattern": "sim-0002", "with_servers": "True"}
-_hypervisor = partial(_admin, given=("server",))
+_hypervisor = partial(_admin, given=("reported server",))
 HOSTS = (
     _admin("GET /os-aggregates", given=("aggregated host",)),
     _admin("GET /os-aggregates/{id}", _A, given=("aggregated host",)),
@@ -136,7 +136,8 @@ _LIMITS = dict.fromkeys((
     "injected_file_path_bytes",
 ), 5)  # fmt: skip
 _quota = partial(_admin, then=(Request("GET", _Q, version="2.35"),), undo=(Request("DELETE", _Q, user="admin"),))
-_PERIOD = {"start": "2000-01-01T00:00:00", "end": "2000-02-01T00:00:00", "limit": "9", "marker": UNKNOWN}
+_PERIOD = {"start": "2100-01-01T00:00:00", "limit": "9", "marker": UNKNOWN}
+_END = {"end": "2100-02-01T00:00:00"}
 QUOTAS = (
     Example("GET /limits", query={"tenant_id": "<other project>"}, given=("grouped server",)),
     Example("GET /os-quota-sets/{id}", _Q, query=_USER, given=("grouped server",)),
@@ -156,13 +157,15 @@ QUOTAS = (
         "GET /os-simple-tenant-usage", "/os-simple-tenant-usage?start=<start>", given=("start", "server"),
         query={"detailed": "1"},
     ),
-    _admin("GET /os-simple-tenant-usage", only=(), query=_PERIOD),
+    # Only a period in the future is free of the servers of earlier cases.
+    _admin("GET /os-simple-tenant-usage", only=(), query=_END),
+    _admin("GET /os-simple-tenant-usage", f"/os-simple-tenant-usage?end={_END['end']}", only=(), query=_PERIOD),
     Example(
         "GET /os-simple-tenant-usage/{id}", "/os-simple-tenant-usage/<project>?start=<start>",
         given=("start", "server"),
     ),
     Example(
-        "GET /os-simple-tenant-usage/{id}", "/os-simple-tenant-usage/<other project>", only=(), query=_PERIOD,
+        "GET /os-simple-tenant-usage/{id}", "/os-simple-tenant-usage/<other project>", only=(), query=_PERIOD | _END,
         user="other",
     ),
 )  # fmt: skip
@@ -183,7 +186,7 @@ _VOLUME = _NAMES | {
 }  # fmt: skip
 PROXIES = (
     Example("GET /images", query=_IMAGE_FILTERS, given=("own image",)),
-    Example("GET /images/detail", query={"name": "own"}, given=("own image",)),
+    Example("GET /images/detail", query=_IMAGE_FILTERS, given=("own image",)),
     Example("GET /images/{id}", _I),
     Example("GET /images/{image_id}/metadata", f"{_I}/metadata"),
     Example("GET /images/{image_id}/metadata/{id}", f"{_I}/metadata/Colour"),
@@ -198,7 +201,7 @@ PROXIES = (
     Example("GET /os-floating-ips/{id}", "/os-floating-ips/<floating ip>"),
     Example("POST /os-floating-ips", body={"pool": "public"}, changes=("floating ips",)),
     Example("DELETE /os-floating-ips/{id}", "/os-floating-ips/<floating ip>", changes=("floating ips",)),
-    Example("GET /os-security-groups", query=_PAGE, given=("rule",)),
+    Example("GET /os-security-groups", query=_PAGE | {"all_tenants": "False"}, given=("rule",)),
     Example("GET /os-security-groups/{id}", _G, given=("rule",)),
     _security("POST /os-security-groups", body=_SECURITY_GROUP),
     _security("PUT /os-security-groups/{id}", _G, _SECURITY_GROUP),

@@ -115,6 +115,18 @@ def _find_hypervisor(version, session):
     return next(item["id"] for item in found if item["hypervisor_hostname"] == "sim-0001")
 
 
+def _wait_for_report(session):
+    """Return a server once the hypervisors count it, and no other: Kilonova's agents report with their heartbeats."""
+
+    def read():
+        found = session.project.get("/os-hypervisors/detail", version="2.87")["hypervisors"]
+        return {item["hypervisor_hostname"]: item["running_vms"] for item in found if item["running_vms"]}
+
+    server = session["server"]
+    session.project.wait(read, lambda counts: counts == {"sim-0001": 1})
+    return server
+
+
 def _find_console_token(session):
     console = {"remote_console": {"protocol": "vnc", "type": "novnc"}}
     url = session.send(Request("POST", "/servers/<server>/remote-consoles", console)).body["remote_console"]["url"]
@@ -175,6 +187,7 @@ RECIPES = {
     ),
     "server": _server(metadata={"Colour": "Blue"}, tags=["Red", "green"]),
     "request": _find("/servers/<server>/os-instance-actions", "instanceActions", 0, "request_id", parts=("server",)),
+    "reported server": Recipe(_wait_for_report, ("servers",), ("server",)),
     "console token": Recipe(_find_console_token, ("servers",), ("server",)),
     "networked server": _server(
         kinds=WITH_PORTS, parts=("key", "security group"), name="Db.one", flavorRef="84", key_name="<key>",

@@ -50,6 +50,7 @@ _VIEWS = (
     "/os-volume_attachments",
     "/tags",
 )
+_IN_GROUP = {"os:scheduler_hints": {"group": "<server group>"}}
 _MAKE_IMAGES = {"createImage": ("images", "snapshots"), "createBackup": ("images",), "shelve": ("images",)}
 
 
@@ -118,6 +119,31 @@ def _build_evacuations():
         yield Case(f"evacuate from a host that is down @{version}", requests, changes=("servers",))
 
 
+def _build_quota_cases():
+    """Yield each quota at its limit, as that of the project and of one user. The administrator is a second user."""
+    two, files = {"One": "1", "Two": "2"}, [{"path": f"/{name}", "contents": "SGk="} for name in "ab"]
+    create = Request("POST", "/servers", {"server": SERVER})
+    rebuild = Request("POST", "/servers/<server>/action", version="2.56")
+    group = Request("POST", "/os-server-groups", {"server_group": {"name": "Near", "policy": "affinity"}})
+    keys = [{"keypair": {"name": name, "public_key": PUBLIC_KEY, "user_id": "<member>"}} for name in "ab"]
+    for quota, kind, requests in (
+        ("instances", "servers", [create] * 2),
+        ("key_pairs", "keypairs", [Request("POST", "/os-keypairs", key) for key in keys]),
+        ("server_groups", "server groups", [group] * 2),
+        ("server_group_members", "servers", [create.but(body=create.body | _IN_GROUP)] * 2),
+        ("metadata_items", "servers", [Request("PUT", "/servers/<server>/metadata", {"metadata": two})]),
+        ("metadata_items", "servers", [create.but(body={"server": SERVER | {"metadata": two}})]),
+        ("metadata_items", "servers", [rebuild.but(body={"rebuild": {"imageRef": "<image>", "metadata": two}})]),
+        ("injected_files", "servers", [create.but(body={"server": SERVER | {"personality": files}}, version="2.56")]),
+        ("injected_files", "servers", [rebuild.but(body={"rebuild": {"imageRef": "<image>", "personality": files}})]),
+    ):
+        for query in ("", "?user_id=<member>"):
+            limit = Request("PUT", f"/os-quota-sets/<project>{query}", {"quota_set": {quota: 1}}, "2.56", "admin")
+            reset = Request("DELETE", "/os-quota-sets/<project>", user="admin")
+            sent = (limit, *requests, requests[-1].but(user="admin"), reset)
+            yield Case(f"the quota {quota}{query}", sent, changes=(kind,))
+
+
 def build_workflows():
     """Yield cases of several requests, and of requests that need unusual resources."""
 
@@ -131,7 +157,7 @@ def build_workflows():
         return Request("PUT", "/os-quota-sets/<project>", {"quota_set": limits}, user="admin")
 
     unlimit = Request("DELETE", "/os-quota-sets/<project>", user="admin")
-    in_group = create(hints={"os:scheduler_hints": {"group": "<server group>"}})
+    in_group = create(hints=_IN_GROUP)
     root = {"uuid": "<bootable volume>", "source_type": "volume", "destination_type": "volume", "boot_index": 0}
     key = Request("POST", "/os-keypairs", {"keypair": {"name": "Line", "public_key": f"{PUBLIC_KEY}\n"}})
     floating = [
@@ -158,6 +184,7 @@ def build_workflows():
     ):
         yield Case(label, tuple(requests), changes=("servers", *kinds))
     yield from _build_evacuations()
+    yield from _build_quota_cases()
 
 
 def build_alias_and_removed_cases():

@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
 from kilonova.http.versions import Since
 from tests.differential.cases import UNKNOWN, Request
 from tests.differential.example import Example
@@ -74,7 +75,7 @@ CREATE_WITH_DEVICES = (
 )  # fmt: skip
 
 _FILTERS = {
-    "limit": "1", "marker": "<server>", "sort_key": "display_name", "sort_dir": "asc", "all_tenants": "True",
+    "limit": "1", "marker": "<server>", "all_tenants": "True",
     "name": "^Db", "status": "ACTIVE", "image": "<image>", "flavor": "84", "ip": "<fixed address>", "ip6": "fe80",
     "reservation_id": "r-none", "changes-since": "<middle>", "changes-before": "2100-01-01T00:00:00Z",
     "tags": "Red,green",
@@ -88,7 +89,20 @@ _FILTERS = {
     "description": "Some", "display_description": "Some", "display_name": "web",
 }  # fmt: skip
 _LISTED = ("unscheduled server", "start", "server", "stopped server", "middle", "locked server", "fixed address")
+_SORTED = ("server", "start", "locked server", "middle", "fixed address")
 LISTS = (
+    # Nova orders ties by their random ids, so these requests match one server or name a second key.
+    Example(
+        "GET /servers", "/servers?name=Db", only=(), query={"sort_key": "display_name", "sort_dir": "asc"},
+        given=_SORTED,
+    ),
+    *(
+        Example(
+            "GET /servers", f"/servers?sort_key={key}&sort_key=created_at&sort_dir={direction}&sort_dir=asc", only=(),
+            given=_SORTED, user="admin",
+        )
+        for key in EFFECTIVE_SORT_KEYS.since if key not in ("uuid", "created_at") for direction in ("asc", "desc")
+    ),
     Example("GET /servers", query=_FILTERS, query_versions=("2.82",), given=_LISTED),
     Example("GET /servers/detail", query={"limit": "2", "status": "SHUTOFF"}, given=_LISTED),
     *(

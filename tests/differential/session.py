@@ -26,6 +26,7 @@ class Session:
         self.project = Project(cloud)
         self.names, self._made, self._used_kinds = dict(self.project.ids), set(), set()
         self._remove_leftovers()
+        self.ok("PUT", "/os-quota-sets/<project>", {"quota_set": {"gigabytes": -1}}, user="admin", service="volume")
         self._baseline = {name: set(kind.list(self.project)) for name, kind in KINDS.items()}
 
     def __getitem__(self, name):

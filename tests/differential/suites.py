@@ -39,10 +39,15 @@ SUITES = {
 }
 
 
+UNRECORDABLE = "device_name of length 255"
+"""Nova accepts such a server, cannot store its mapping, and then cannot delete it."""
+
+
 @cache
 def get_cases(suite):
     """Return the cases of a suite, without repetitions."""
     cases = {}
     for case in SUITES[suite]():
-        cases.setdefault(case.key, case)
+        if not case.label.endswith(UNRECORDABLE):
+            cases.setdefault(case.key, case)
     return tuple(cases.values())

@@ -93,7 +93,8 @@ def vary_parameter(schema, value):
         texts = list(vary_text({"enum": ()}, value))
     texts += [(f"= {other}", str(other)) for other in _get_limit(schema, "enum") or ()]
     yield from ((label, [text]) for label, text in texts)
-    yield from (("repeated, valid first", [value, "0"]), ("repeated, valid last", ["0", value]))
+    other = "0" if value.isdigit() else "other"
+    yield from (("repeated, valid first", [value, other]), ("repeated, valid last", [other, value]))
 
 
 def walk(value, path=()):
