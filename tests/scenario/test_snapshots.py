@@ -73,6 +73,11 @@ def test_the_minimums_of_a_snapshot_must_be_numbers(here: RunningCloud) -> None:
     assert (image["min_ram"], image["min_disk"]) == (64, 1)
 
 
+def test_the_snapshot_of_a_root_volume_has_only_the_requested_min_disk(here: RunningCloud) -> None:
+    server = on_volumes(here.demo)
+    assert [take(here.demo, server, metadata=given)["min_disk"] for given in ({}, {"min_disk": "3"})] == [0, 3]
+
+
 def test_older_microversions_answer_with_a_location_and_count_metadata(here: RunningCloud) -> None:
     demo = here.demo
     server = boot(demo, imageRef=upload(demo))

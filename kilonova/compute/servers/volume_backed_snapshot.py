@@ -58,7 +58,7 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
 
     Raises QuiesceFailed, and the errors of `actions.check`, of the volume service and of the image service.
     """
-    parse_minimums(metadata)  # refuses bad values before volumes get snapshots
+    min_disk = parse_minimums(metadata).get("min_disk", 0)  # by default, the snapshot alone sets the size
     server, devices = found.server, lookup.list_block_devices(api, found)
     volumes = tuple(device.volume_id for device in devices if device.volume_id)
     params = VolumeImageParams(ids.new_uuid(), volumes, server.vm_state == states.ACTIVE)
@@ -70,7 +70,8 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
                 **metadata,
                 **_build_mapping_properties(devices, _snapshot_volumes(api, ctx, server, params, name)),
             }
-            _create_image(api, ctx, build_image_record(api, ctx, server, params.image, name, properties))
+            record = build_image_record(api, ctx, server, params.image, name, properties)
+            _create_image(api, ctx, record | {"min_disk": min_disk})
         except KilonovaError as error:  # even a rejection may leave snapshots to remove
             failure = error
     result = msgspec.structs.replace(params, error=failure.text if failure else "")
@@ -84,7 +85,8 @@ def _snapshot_volumes(
     api: ApiContext, ctx: Context, server: Server, params: VolumeImageParams, name: str
 ) -> dict[str, Any]:
     """Snapshot each volume, with the guest frozen if requested, and return the snapshots by volume id."""
-    fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "metadata": {IMAGE_METADATA_KEY: params.image}}
+    fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "description": ""}
+    fields["metadata"] = {IMAGE_METADATA_KEY: params.image}
     frozen = params.quiesce and _freeze(api, ctx, server)
     try:
         taken = {volume: api.volumes.create_snapshot(ctx, volume, force=True, **fields) for volume in params.volumes}
@@ -139,9 +141,9 @@ def _build_mapping_properties(devices: Sequence[BlockDevice], snapshots: Mapping
 
 
 def _create_image(api: ApiContext, ctx: Context, record: dict[str, Any]) -> None:
-    """Create the image and activate it with an empty upload. min_disk is 0, as the snapshot sets the size."""
+    """Create the image and activate it with an empty upload."""
     images = api.images.as_user(ctx)
-    images.create(record | {"owner": ctx.project_id, "disk_format": "raw", "container_format": "bare", "min_disk": 0})
+    images.create(record | {"owner": ctx.project_id, "disk_format": "raw", "container_format": "bare"})
     images.upload(record["id"], b"")
 
 
