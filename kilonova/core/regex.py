@@ -103,7 +103,7 @@ def _parse(pattern: str) -> Any:
             warnings.simplefilter("ignore")  # about sets such as [a&&b], whose meaning Python may change
             return _parser.parse(_POSIX_CLASS.sub(lambda found: _POSIX_CLASSES[found[1]], pattern))
     except (re.error, ValueError, OverflowError, RecursionError):
-        raise PatternRefused(pattern=pattern, why="it is not a regular expression") from None
+        raise PatternRefused(pattern=pattern, why="it is not a regular expression in Python's syntax") from None
 
 
 @cache

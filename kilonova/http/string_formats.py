@@ -126,7 +126,7 @@ _ERROR_TEXTS = {
     "tag": "It may hold neither ',' nor '/'.",
     "device": "It is not a device path like /dev/vdb.",
     "date-time": "It is not a time in ISO 8601 form.",
-    "regex": "It is not a regular expression.",
+    "regex": "It is not a regular expression in Python's syntax.",
 }
 
 

@@ -37,7 +37,7 @@ def test_an_address_finds_its_server_whole_in_part_and_as_an_expression(
     newest_first = list(fixed.values())[::-1]
     assert listed(demo, f"ip={start}.") == listed(demo, f"ip=^{start}.[0-9]*$") == newest_first
     assert listed(demo, "ip=9.9.9.9") == listed(demo.at("2.5"), f"ip6={start}") == []
-    assert "regular expression" in demo.refused(400, "GET", "/servers?ip=(")
+    assert "regular expression in Python's syntax" in demo.refused(400, "GET", "/servers?ip=(")
 
 
 def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: ComputeClient) -> None:
