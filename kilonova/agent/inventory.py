@@ -35,7 +35,7 @@ class CardSpecInvalid(Invalid):
     """The devices of a PCI card are offered in different ways, which Placement cannot represent."""
 
     code = "card_divided"
-    message = "[pci]device_spec offers the card {address} of {host} {how}."
+    message = "[pci] device_spec offers the card {address} of {host} {how}."
 
 
 @dataclass(frozen=True, slots=True)

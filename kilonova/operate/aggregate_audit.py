@@ -97,11 +97,13 @@ def _find_plugins_using(state: CloudState, key: str) -> list[tuple[str, bool]]:
         plugins.append(("map_az_to_placement_aggregate", True))
     if key.startswith(_TENANT):
         plugins.append(
-            ("[scheduler]limit_tenants_to_placement_aggregate", settings.limit_tenants_to_placement_aggregate)
+            ("[scheduler] limit_tenants_to_placement_aggregate", settings.limit_tenants_to_placement_aggregate)
         )
         plugins.append(("AggregateMultiTenancyIsolation", "AggregateMultiTenancyIsolation" in active))
     if key.startswith(_TRAIT):
-        plugins.append(("[scheduler]enable_isolated_aggregate_filtering", settings.enable_isolated_aggregate_filtering))
+        plugins.append(
+            ("[scheduler] enable_isolated_aggregate_filtering", settings.enable_isolated_aggregate_filtering)
+        )
     by_filter = {
         _NECTAR: "NectarAggregateMultiTenancyIsolation",
         _TAGS: "ProjectTagsFilter",
@@ -245,7 +247,7 @@ def _check_project_isolation(state: CloudState, row: Aggregate) -> Iterator[str]
         yield (
             f"projects {_format_names(free)} are admitted, but may go elsewhere "
             f"too: give each a key {_TENANT}N and set "
-            "[scheduler]limit_tenants_to_placement_aggregate."
+            "[scheduler] limit_tenants_to_placement_aggregate."
         )
     if row.metadata.get(_TAGS) and "ProjectTagsFilter" in active and not reserved:
         yield "projects with its tags go nowhere else, but other projects are not kept out."

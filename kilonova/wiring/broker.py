@@ -11,7 +11,7 @@ from kilonova.core.errors import Invalid
 class RequiredOptionMissing(Invalid):
     """An option without a default is not set, and the service needs it."""
 
-    code, message = "needs_setting", "The configuration must set [{group}]{name} for this service."
+    code, message = "needs_setting", "The configuration must set [{group}] {name} for this service."
 
 
 def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) -> Bus:

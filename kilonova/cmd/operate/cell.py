@@ -24,11 +24,11 @@ Option = tuple[tuple[str, ...], Mapping[str, Any]]
 NAME: Final[Option] = (("--name",), {"help": "name of the cell"})
 TRANSPORT: Final[Option] = (
     ("--transport-url", "--transport_url"),
-    {"dest": "transport_url", "metavar": "URL", "help": "the cell's message broker (default [DEFAULT]transport_url)"},
+    {"dest": "transport_url", "metavar": "URL", "help": "the cell's message broker (default [DEFAULT] transport_url)"},
 )
 DATABASE: Final[Option] = (
     ("--database_connection", "--database-connection"),
-    {"dest": "database_connection", "metavar": "URL", "help": "the cell's database (default [database]connection)"},
+    {"dest": "database_connection", "metavar": "URL", "help": "the cell's database (default [database] connection)"},
 )
 VERBOSE: Final[Option] = (
     ("--verbose",),
@@ -219,7 +219,7 @@ def _get_database_url(arguments: argparse.Namespace, conf: Any) -> str:
 
 ACTIONS: Final[Mapping[str, Action]] = {
     "map_cell0": Action("register cell0, which stores the servers that found no host", _map_cell0, (
-        (DATABASE[0], {**DATABASE[1], "help": "cell0's database (default [database]connection, ending in _cell0)"}),
+        (DATABASE[0], {**DATABASE[1], "help": "cell0's database (default [database] connection, ending in _cell0)"}),
     )),
     "create_cell": Action("register a cell", _create, (
         NAME, TRANSPORT, DATABASE, _build_flag("--disabled", "send no new servers to the cell"),

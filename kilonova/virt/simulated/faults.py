@@ -24,7 +24,8 @@ _PATTERN = re.compile(r"(?P<command>[a-z]+)@(?P<first>\d+)(-(?P<last>\d+))?(:(?P
 
 
 class FaultInvalid(Invalid):
-    code, message = "fault_invalid", "{text!r} is not a fault: command@N, command@N-M, command@N:host, with ! or ~."
+    code = "fault_invalid"
+    message = "[simulated] faults: {text!r} is not a fault: command@N, command@N-M, command@N:host, with ! or ~."
 
 
 @dataclass(frozen=True, slots=True)

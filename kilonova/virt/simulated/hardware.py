@@ -22,7 +22,7 @@ SMALL_KB = 4
 class HardwareInvalid(Invalid):
     """The `[simulated]` options describe an impossible host, so the agent does not start."""
 
-    code, message = "hardware_invalid", "[simulated]{option} is {value!r}: {why}."
+    code, message = "hardware_invalid", "[simulated] {option} is {value!r}: {why}."
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from kilonova.wiring.region_connections import CellNotMapped, RegionBrokerUnknow
 
 
 def test_a_service_needs_the_address_of_its_broker() -> None:
-    with pytest.raises(RequiredOptionMissing, match=r"must set \[DEFAULT\]transport_url for this service"):
+    with pytest.raises(RequiredOptionMissing, match=r"must set \[DEFAULT\] transport_url for this service"):
         open_bus(load(warn=False))
 
 
