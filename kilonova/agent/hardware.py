@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 
+from kilonova.agent import reserved_pages
 from kilonova.agent.settings import AgentSettings
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.cpus import CpuSetInvalid, format_mask, parse_option
+from kilonova.core.numa.cpus import MAX_CPUS, CpuSetInvalid, format_mask, parse_option, range_mask
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
 from kilonova.core.pci.devices import AssignableDevice, DeviceSpecInvalid, PciDevice, list_assignable
 from kilonova.virt.host import CellFacts, HostState
@@ -21,7 +22,7 @@ class CpuSetsInvalid(Invalid):
     code, message = "cpu_sets_invalid", "{option} cannot be used: {why}."
 
 
-_SHARED, _DEDICATED, _PIN_SET = "[compute]cpu_shared_set", "[compute]cpu_dedicated_set", "[DEFAULT]vcpu_pin_set"
+_SHARED, _DEDICATED, _PIN_SET = "[compute] cpu_shared_set", "[compute] cpu_dedicated_set", "[DEFAULT] vcpu_pin_set"
 
 
 def get_cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
@@ -29,32 +30,69 @@ def get_cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
 
     If only the dedicated set is configured, none is shared. A host without NUMA cells has no dedicated CPUs.
     """
-    if settings.vcpu_pin_set and settings.cpu_dedicated_set:
-        raise CpuSetsInvalid(option=_PIN_SET, why=f"{_DEDICATED} replaces it; unset one of them")
     all_cpus = sum(cell.cpus for cell in state.cells)
     if not all_cpus:  # a simulated host, which takes the configuration of a larger one
         all_cpus = (1 << state.vcpus) - 1
-        return _parse_cpus(_PIN_SET, settings.vcpu_pin_set, all_cpus, strict=False) & all_cpus or all_cpus, 0
-    dedicated = _parse_cpus(_DEDICATED, settings.cpu_dedicated_set, all_cpus)
-    shared = _parse_cpus(_SHARED, settings.cpu_shared_set, all_cpus)
-    if shared & dedicated:
-        raise CpuSetsInvalid(option=_SHARED, why=f"{_DEDICATED} has {format_mask(shared & dedicated)} too")
-    return _parse_cpus(_PIN_SET, settings.vcpu_pin_set, all_cpus) or shared or (0 if dedicated else all_cpus), dedicated
+        return _parse_cpu_sets(settings, all_cpus)[_PIN_SET] & all_cpus or all_cpus, 0
+    sets = _parse_cpu_sets(settings, all_cpus)
+    for option, mask in sets.items():
+        if mask & ~all_cpus:
+            raise CpuSetsInvalid(option=option, why=f"the host has only the CPUs {format_mask(all_cpus)}")
+    _check_overlap(sets)
+    return sets[_PIN_SET] or sets[_SHARED] or (0 if sets[_DEDICATED] else all_cpus), sets[_DEDICATED]
 
 
-def _parse_cpus(option: str, text: str | None, all_cpus: int, *, strict: bool = True) -> int:
-    """Return the mask of an option's CPUs, or 0 if it is unset. strict: refuse CPUs that the host lacks."""
-    if not text:
-        return 0
+def check_options(settings: AgentSettings) -> None:
+    """Check what can be checked of the options for CPUs and PCI devices without a real host. Raises Invalid."""
+    sets = _parse_cpu_sets(settings, range_mask(MAX_CPUS))
+    # A set of only exclusions stands for the other CPUs of the host, which are not known here.
+    _check_overlap({option: 0 if mask.bit_length() == MAX_CPUS else mask for option, mask in sets.items()})
+    _check_placement_tags(settings)
+
+
+def check_host(state: HostState, settings: AgentSettings) -> None:
+    """Warn about the options for CPUs, huge pages and PCI devices that have no effect on a host. Raises Invalid."""
+    get_cpu_sets(state, settings)
+    if not state.cells:
+        _warn_about_cpu_sets(state, settings)
+    reserved_pages.warn_about_missing_pages(settings.reserved_huge_pages, state.cells)
+    _check_placement_tags(settings)
+    _check_selected_devices(state.devices, settings)
+
+
+def _parse_cpu_sets(settings: AgentSettings, all_cpus: int) -> dict[str, int]:
+    """Return the mask of each option's CPUs, or 0 if it is unset. Raises CpuSetsInvalid."""
+    if settings.vcpu_pin_set and settings.cpu_dedicated_set:
+        raise CpuSetsInvalid(option=_PIN_SET, why=f"{_DEDICATED} replaces it; unset one of them")
+    texts = {_DEDICATED: settings.cpu_dedicated_set, _SHARED: settings.cpu_shared_set, _PIN_SET: settings.vcpu_pin_set}
+    return {option: _parse_cpus(option, text, all_cpus) if text else 0 for option, text in texts.items()}
+
+
+def _parse_cpus(option: str, text: str, all_cpus: int) -> int:
     try:
         mask = parse_option(text, all_cpus)
     except CpuSetInvalid as error:
         raise CpuSetsInvalid(option=option, why=error.details["why"]) from None
     if not mask:
         raise CpuSetsInvalid(option=option, why=f"{text!r} leaves no CPU")
-    if strict and mask & ~all_cpus:
-        raise CpuSetsInvalid(option=option, why=f"the host has only the CPUs {format_mask(all_cpus)}")
     return mask
+
+
+def _check_overlap(sets: Mapping[str, int]) -> None:
+    if both := sets[_SHARED] & sets[_DEDICATED]:
+        raise CpuSetsInvalid(option=_SHARED, why=f"{_DEDICATED} has {format_mask(both)} too")
+
+
+def _warn_about_cpu_sets(state: HostState, settings: AgentSettings) -> None:
+    """Warn about the sets of CPUs that a host without NUMA cells does not apply as they are written."""
+    all_cpus = (1 << state.vcpus) - 1
+    sets = _parse_cpu_sets(settings, all_cpus)
+    for option in (_SHARED, _DEDICATED):
+        if sets[option]:
+            LOG.warning("%s has no effect on a host without NUMA cells; see [simulated] numa_cells", option)
+    if missing := sets[_PIN_SET] & ~all_cpus:
+        used = format_mask(get_cpu_sets(state, settings)[0])
+        LOG.warning("%s names the CPUs %s, which the host lacks; guests get %s", _PIN_SET, format_mask(missing), used)
 
 
 def build_topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
@@ -70,30 +108,36 @@ def build_topology(state: HostState, settings: AgentSettings) -> HostTopology | 
 
 
 def list_assignable_devices(state: HostState, settings: AgentSettings) -> tuple[AssignableDevice, ...]:
-    """Return the host's PCI devices that match `[pci]device_spec`, and so may be assigned to guests."""
+    """Return the host's PCI devices that match `[pci] device_spec`, and so may be assigned to guests."""
     return list_assignable(state.devices, settings.device_spec) if settings.device_spec else ()
 
 
-def check_device_specs(devices: Iterable[PciDevice], settings: AgentSettings) -> None:
-    """Warn about entries of `[pci]device_spec` that have no effect on a host. Raises DeviceSpecInvalid."""
+def _check_placement_tags(settings: AgentSettings) -> None:
+    for spec in () if settings.report_in_placement else settings.device_spec:
+        if spec.tags.get("one_time_use") == "true":
+            raise DeviceSpecInvalid(text=spec.text, why="one_time_use needs [pci] report_in_placement")
+        if spec.tags.keys() & {"resource_class", "traits"}:
+            LOG.warning("[pci] device_spec %s: resource_class and traits need [pci] report_in_placement", spec.text)
+
+
+def _check_selected_devices(devices: Iterable[PciDevice], settings: AgentSettings) -> None:
+    """Warn about entries of `[pci] device_spec` that have no effect on a host. Raises DeviceSpecInvalid."""
     assignable = list_assignable(devices, settings.device_spec)
     for spec in settings.device_spec:
-        if not settings.report_in_placement:
-            if spec.tags.get("one_time_use") == "true":
-                raise DeviceSpecInvalid(text=spec.text, why="one_time_use needs [pci]report_in_placement")
-            if spec.tags.keys() & {"resource_class", "traits"}:
-                LOG.warning("[pci]device_spec %s: resource_class and traits need [pci]report_in_placement", spec.text)
         selected = [item.device for item in assignable if item.tags is spec.tags]
         if not selected:
-            LOG.warning("[pci]device_spec %s matches no device, or only those of earlier entries", spec.text)
+            LOG.warning("[pci] device_spec %s matches no device, or only those of earlier entries", spec.text)
         if spec.tags.get("one_time_use") == "true" and any(device.parent for device in selected):
             raise DeviceSpecInvalid(text=spec.text, why="one_time_use is not possible for virtual functions")
 
 
-def _build_cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[Mapping[str, str]]) -> HostCell:
+def _build_cell(
+    cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[reserved_pages.ReservedPages]
+) -> HostCell:
     siblings = cell.cores if any(core.bit_count() > 1 for core in cell.cores) else ()
     pages = tuple(
-        Pages(size, total, 0, min(total, _count_reserved_pages(cell.id, size, reserved))) for size, total in cell.pages
+        Pages(size, total, 0, min(total, reserved_pages.count_pages(reserved, cell.id, size)))
+        for size, total in cell.pages
     )
     return HostCell(
         cell.id,
@@ -105,13 +149,4 @@ def _build_cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence
         socket=cell.socket,
         physnets=cell.physnets,
         tunneled=cell.tunneled,
-    )
-
-
-def _count_reserved_pages(cell: int, size_kb: int, reserved: Sequence[Mapping[str, str]]) -> int:
-    """Return the number of pages that `[DEFAULT]reserved_huge_pages` reserves for a cell and page size."""
-    return sum(
-        int(row.get("count", 0))
-        for row in reserved
-        if int(row.get("node", 0)) == cell and int(row.get("size", 0)) == size_kb
     )

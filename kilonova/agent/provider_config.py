@@ -14,7 +14,7 @@ import yaml
 
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
-from kilonova.core.text_files import FileInvalid, explain_yaml_error, read_text
+from kilonova.core.text_files import FileInvalid, explain_yaml_error, find_odd_space, read_text
 
 LOG = logging.getLogger(__name__)
 
@@ -76,6 +76,7 @@ class _Reader:
     def read(self) -> list[ProviderConfig]:
         try:
             text = read_text(self._path)
+            self._check_spaces(text)
             root = yaml.compose(text, yaml.SafeLoader)
             if root is None:
                 raise ProviderConfigInvalid(place=self._path, why="the file is empty")
@@ -87,6 +88,12 @@ class _Reader:
         except (FileInvalid, yaml.YAMLError, ValueError, RecursionError) as error:
             mistake = error if isinstance(error, FileInvalid) else explain_yaml_error(self._path, text, error)
             raise ProviderConfigInvalid(place=mistake.location, why=mistake.cause) from None
+
+    def _check_spaces(self, text: str) -> None:
+        """Raise FileInvalid for a character that looks like a space, which YAML would make part of a key or value."""
+        for number, line in enumerate(text.split("\n"), 1):
+            if odd := find_odd_space(re.sub(r"""(^|[ \t])#.*|"[^"]*"|'[^']*'""", "", line)):
+                raise FileInvalid(self._path, number, f"{odd}, which YAML does not take for a space")
 
     def _read_provider(self, node: yaml.Node) -> ProviderConfig:
         entry = self._read_map(
@@ -148,8 +155,10 @@ class _Reader:
             similar = get_close_matches(key.value.lower(), keys, 1, 0.75)
             if key.value in keys:
                 values[key.value] = value
-            elif closed or similar:
-                raise self._error(key, f"{name} has no {key.value!r}, only {', '.join(similar or keys)}")
+            elif similar:
+                raise self._error(key, f"{name} has no {key.value!r} (did you mean {similar[0]}?)")
+            elif closed:
+                raise self._error(key, f"{name} has no {key.value!r}, only {', '.join(keys)}")
             else:
                 LOG.warning("%s: %s has no effect; %s has only %s", self._locate(key), key.value, name, ", ".join(keys))
         if required and required not in values:

@@ -86,7 +86,7 @@ class ResourceTracker:
         """Raise Invalid if the options do not fit the hosts, and warn about those that have no effect."""
         hosts, configs = self._inventory.hosts(), self._settings.provider_configs
         for host in hosts[:1]:
-            hardware.check_device_specs(self._inventory.state(host).devices, self._settings)
+            hardware.check_host(self._inventory.state(host), self._settings)
         unused = configs.keys() - {EVERY_HOST}
         for host in hosts if unused else hosts[:1]:
             root = self._build_desired(host)

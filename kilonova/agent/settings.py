@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from kilonova.agent.consoles import get_proxy_urls
 from kilonova.agent.provider_config import ProviderConfig, load_directory
+from kilonova.agent.reserved_pages import ReservedPages, parse_entries
 from kilonova.bus.live_migration import Steering
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
@@ -49,7 +50,7 @@ class AgentSettings:
     cpu_shared_set: str | None = option("compute.cpu_shared_set")
     cpu_dedicated_set: str | None = option("compute.cpu_dedicated_set")
     packing_host_numa_cells_allocation_strategy: bool = option("compute.packing_host_numa_cells_allocation_strategy")
-    reserved_huge_pages: tuple[Mapping[str, str], ...] = option("DEFAULT.reserved_huge_pages", default=())
+    reserved_huge_pages: tuple[ReservedPages, ...] = ()
     device_spec: tuple[DeviceSpec, ...] = ()
     report_in_placement: bool = option("pci.report_in_placement")
     provider_configs: Mapping[str, ProviderConfig] = field(default_factory=dict)
@@ -75,9 +76,15 @@ class AgentSettings:
             raise ConfigError("[compute] max_disk_devices_to_attach must not be 0: set -1 for no limit.")
         ratios = {name: getattr(conf, name) or None for name in _RATIOS}
         devices, proxies = parse_specs(conf.pci.device_spec), get_proxy_urls(conf)
-        configs = _load_provider_configs(conf)
+        configs, pages = _load_provider_configs(conf), parse_entries(conf.reserved_huge_pages or ())
         return read_settings(
-            cls, conf, device_spec=devices, provider_configs=configs, console_proxies=proxies, **ratios
+            cls,
+            conf,
+            device_spec=devices,
+            provider_configs=configs,
+            console_proxies=proxies,
+            reserved_huge_pages=pages,
+            **ratios,
         )
 
 
@@ -86,5 +93,5 @@ def _load_provider_configs(conf: Any) -> dict[str, ProviderConfig]:
     if directory and os.path.lexists(directory):
         return load_directory(Path(directory))
     if directory and conf.get_location("provider_config_location", "compute").location.is_user_controlled:
-        LOG.warning("[compute]provider_config_location %s does not exist, so no provider.yaml is read", directory)
+        LOG.warning("[compute] provider_config_location %s does not exist, so no provider.yaml is read", directory)
     return {}

@@ -19,6 +19,7 @@ from kilonova.conf.applications import DECLARED
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS
 from kilonova.core import text_files
+from kilonova.core.url_masking import mask_database_url
 
 _SYNTAX_ERRORS: Final = {
     "No ':' or '=' found in assignment": "the line has no = between an option and its value",
@@ -125,18 +126,63 @@ def read_value(conf: Any, key: str, assignments: Sequence[Assignment]) -> Any:
         cause = re.sub(r"could not convert string to float: (.*)", r"\1 is not a number", cause)
         if any(line.key == key and re.search(r"\s[#;]", line.value) for line in assignments):
             cause += "; a comment needs a line of its own"
-    location = locate(key, assignments)
+    location = _locate_malformed(key, assignments)
     raise ConfigError(f"{location}{': ' if location else ''}{format_key(key)} cannot be used: {cause.rstrip('.')}.")
 
 
+def _locate_malformed(key: str, assignments: Sequence[Assignment]) -> str:
+    """Return where an option has a value that its type refuses, which for a repeated option need not be the last."""
+    if _is_repeatable(key) and not locate(key, ()):
+        for line in (line for line in assignments if line.key == key):
+            try:
+                DECLARED[key].type(line.value)
+            except ValueError:
+                return line.location
+    return locate(key, assignments)
+
+
+def _is_repeatable(key: str) -> bool:
+    return key in DECLARED and bool(DECLARED[key].multi)
+
+
+def _locate_quoted(key: str, message: str, assignments: Sequence[Assignment]) -> str:
+    """Return where an option is set. Of a repeated option, choose the value that the message quotes after its name."""
+    if not _is_repeatable(key) or locate(key, ()):
+        return locate(key, assignments)
+    quote = "".join(message.partition(format_key(key))[2].split()).removeprefix('""')
+    objects = [quote[: end.end()] for end in re.finditer("}", quote)]  # one may be an item of a list in the value
+    matches: list[tuple[int, int, str]] = []
+    for position, line in enumerate(assignments):
+        if line.key == key:
+            value = "".join(line.value.split())
+            found = [text for text in objects if text in value] + [value] * quote.startswith(value)
+            matches += [(len(text), position, line.location) for text in found]
+    return max(matches)[2] if matches else locate(key, assignments)
+
+
+def find_option(message: str, paths: Iterable[Any]) -> tuple[str, str]:
+    """Return the key and the location of the first option that a message names and that is set, or empty strings.
+
+    A message names an option as `[group] name`, as its first word, or by the database URL that is its value.
+    """
+    with suppress(ConfigError):
+        assignments = read_assignments(map(str, paths))
+        keys = [".".join(pair) for pair in re.findall(r"\[(\w+)\] ?(\w+)", message)]
+        keys += [line.key for line in assignments if "_" in line.name and message.startswith(f"{line.name} ")]
+        urls = (line for line in assignments if line.name == "connection")
+        keys += [line.key for line in urls if f"address {mask_database_url(line.value)} " in message]
+        for key in keys:
+            if location := _locate_quoted(key, message, assignments):
+                return key, location
+    return "", ""
+
+
+def has_location(message: str) -> bool:
+    """Return whether a message has a `file:line` already."""
+    return re.search(r"^\S.*?:\d+: ", message) is not None
+
+
 def add_location(message: str, paths: Iterable[Any]) -> str:
-    """Put `file:line` before a message that has none, and names an option: as `[group] name`, or as its first word."""
-    if not re.search(r"^\S.*?:\d+: ", message):
-        with suppress(ConfigError):
-            assignments = read_assignments(map(str, paths))
-            keys = [".".join(pair) for pair in re.findall(r"\[(\w+)\] ?(\w+)", message)]
-            keys += [line.key for line in assignments if "_" in line.name and message.startswith(f"{line.name} ")]
-            for key in keys:
-                if location := locate(key, assignments):
-                    return f"{location}: {message}"
-    return message
+    """Put `file:line` before a message that has none, and names an option."""
+    location = "" if has_location(message) else find_option(message, paths)[1]
+    return f"{location}: {message}" if location else message

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from kilonova.conf.errors import ConfigError
 from kilonova.core.errors import Invalid
 
 if TYPE_CHECKING:
@@ -48,9 +49,12 @@ def get_cell0_url(conf: Any) -> str:
 
 
 def get_embedded_url(conf: Any, service: str) -> str:
-    """Return the database URL of an embedded service: identity, images, network or volumes."""
+    """Return the database URL of an embedded service: identity, images, network or volumes. Raises ConfigError."""
     url = conf.embedded.connection
-    return str(url.format(service=service)) if url else _build_sqlite_url(conf, service)
+    try:
+        return str(url.format(service=service)) if url else _build_sqlite_url(conf, service)
+    except (LookupError, ValueError, AttributeError, TypeError):
+        raise ConfigError("[embedded] connection cannot be used: only {service} may be in braces.") from None
 
 
 def open_database(conf: Any, group: str) -> Database:

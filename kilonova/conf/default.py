@@ -81,7 +81,7 @@ OPTS = (
     cfg.StrOpt(
         "instance_name_template",
         default="instance-%08x",
-        help="Template for guest names on the hypervisor; %08x is the server's number, %(uuid)s its UUID.",
+        help="Template for guest names on the hypervisor; %08x is the server's number.",
     ),
     cfg.IntOpt(
         "max_local_block_devices",
@@ -164,7 +164,8 @@ OPTS = (
     cfg.MultiOpt(
         "reserved_huge_pages",
         item_type=types.Dict(),
-        help="Huge pages reserved for the host, as node:number,size:KiB,count:pages.",
+        help="Huge pages reserved for the host, as node:number,size:KiB,count:pages. The size may have a unit, as"
+        " in 2MB or 1GB.",
     ),
     cfg.StrOpt(
         "vcpu_pin_set",

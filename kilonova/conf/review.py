@@ -20,6 +20,7 @@ from kilonova.conf.errors import ConfigError
 from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS, add_deprecated_names, build_option
 from kilonova.conf.option_classes import HARMLESS, LIBRARIES, LOGIN_GROUPS, find_entry
 from kilonova.conf.unsupported_options import HYPERVISOR, LIBVIRT, STOPPING, WARNING, Unsupported
+from kilonova.conf.value_syntax import find_syntax
 
 LOG = logging.getLogger(__name__)
 
@@ -168,7 +169,21 @@ class _Reviewer:
     def _judge_declared(self, key: str) -> tuple[Any, ...]:
         line = self._written.get(key)
         renamed = line is not None and f"{line.group}.{line.name}" != key
-        return self._find_mistake(key) or ("applied", "the file has its deprecated name" if renamed else "")
+        problem = self._check_syntax(key) or self._find_mistake(key)
+        return problem or ("applied", "the file has its deprecated name" if renamed else "")
+
+    def _check_syntax(self, key: str) -> tuple[Any, ...] | None:
+        """Return the result for a value that lacks the form of `value_syntax`. It is not quoted: URLs have secrets."""
+        if (syntax := find_syntax(key)) is None:
+            return None
+        value = read_value(self._values, key, self._assignments)
+        for number, item in enumerate(value if isinstance(value, list) else [value], 1):
+            if item and not syntax.is_valid(item):
+                cause = f"{f'item {number}' if isinstance(value, list) else 'it'} is not {syntax.expected}."
+                if self._roles.isdisjoint(syntax.stops):
+                    return "suspicious", f"{format_key(key)} is probably wrong: {cause}"
+                return "invalid", f"{format_key(key)} cannot be used: {cause}"
+        return None
 
     def _judge_unsupported(self, key: str) -> tuple[Any, ...] | None:
         rows = [row for row in (*STOPPING, *WARNING) if row.key == key]

@@ -9,6 +9,7 @@ import codecs
 import json as standard_json
 import locale
 import re
+import unicodedata
 from pathlib import Path
 from typing import Any
 
@@ -53,6 +54,14 @@ def check_locale(path: str | Path, text: str) -> None:
         raise FileInvalid(path, error.object.count(b"\n", 0, error.start) + 1, cause) from None
 
 
+def find_odd_space(text: str) -> str | None:
+    """Return a clause that names the first character that only looks like a space or is invisible, or None."""
+    for char in text:
+        if char != " " and unicodedata.category(char) in ("Zs", "Cf"):
+            return f"it has the character U+{ord(char):04X} ({unicodedata.name(char, 'invisible').lower()})"
+    return None
+
+
 def read_json(path: str | Path) -> Any:
     """Return the document in a JSON file. Raises FileInvalid."""
     text = read_text(path)
@@ -71,6 +80,8 @@ def _explain_json_error(text: str, message: str) -> tuple[int | None, str]:
     try:
         standard_json.loads(text)
     except standard_json.JSONDecodeError as error:
+        if odd := find_odd_space(text[error.pos : error.pos + 1]):
+            return error.pos, odd
         before = text[: error.pos + 1].rstrip()
         if comma := re.search(r",\s*[]}]\Z", before) or re.compile(r",\s*[]}]").match(text, error.pos):
             return comma.start(), "a comma follows the last item"

@@ -32,6 +32,11 @@ connection = sqlite:///{folder}/elsewhere.db
 memcache_security_strategy = ENCRYPT
 memcache_secret_key = secret
 memcached_servers = 127.0.0.1:1
+[pci]
+device_spec = {{"vendor_id": "1af4"}}
+device_spec = {{"vendor_id": "10de"}}
+[simulated]
+pci_devices = gpu:1
 """
 
 
@@ -59,6 +64,7 @@ def test_the_terminal_shows_what_has_no_effect(cloud):
     text = "\n".join(cloud.lines).replace(f"{cloud.state_dir.parent}/", "")
     assert "Warning: nova.conf:8: [libvirt] images_type = rbd is not supported" in text
     assert "Warning: nova.conf:10: [quota] coers is unknown" in text
+    assert 'Warning: nova.conf:20: [pci] device_spec {"vendor_id":"1af4"} matches no device' in text
     assert text.count("Warning: policy.yaml:1: The rule os_compute_api:server:create is unknown") == 1
     assert "Note: These options have no effect here: [DEFAULT] ssl_only, [DEFAULT] state_path, [keystone_" in text
     assert cloud.said() == ""
@@ -69,6 +75,8 @@ def test_the_terminal_shows_what_has_no_effect(cloud):
     [
         ("[vnc]\nauth_schemes = vencrypt", "[vnc] auth_schemes = vencrypt is not supported"),
         ("[oslo_policy]\npolicy_file = none.yaml", "[oslo_policy] policy_file names none.yaml, which does not exist"),
+        ("[DEFAULT]\nreserved_huge_pages = node:0,size:2MB,count:many", "[DEFAULT] reserved_huge_pages node:0,"),
+        ("[compute]\ncpu_shared_set = 0-3;5", "[compute] cpu_shared_set cannot be used"),
     ],
 )
 def test_a_cloud_that_cannot_start_gives_the_line(tmp_path, text, cause):

@@ -15,7 +15,7 @@ import resource
 import shlex
 import signal
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from ipaddress import IPv4Network, ip_network
@@ -50,6 +50,8 @@ if TYPE_CHECKING:
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
+_FILE_LOGGERS = ("kilonova.conf.review", "kilonova.core.log", "kilonova.http.policy_files")
+_START_LOGGERS = ("kilonova.agent.provider_config", "kilonova.wiring.standalone.all_in_one")
 _MIN_OPEN_FILES = 256
 """An idle cloud has 80 open files, mostly databases. Client connections may use half of the limit."""
 
@@ -206,7 +208,7 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
                 process["config_options"] = options
             directory.write("process.json", process)
         lines = build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
-        print(*lines[:-1], *_format_notices(notices), lines[-1], sep="\n", flush=True)
+        print(*lines[:-1], *_format_notices(notices, settings.config_files), lines[-1], sep="\n", flush=True)
         become_ready()
         stopped.wait()
     finally:
@@ -216,19 +218,18 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
     return 0
 
 
-def _format_notices(records: list[logging.LogRecord]) -> list[str]:
-    lines = (
-        f"{'Warning' if record.levelno >= logging.WARNING else 'Note'}: {record.getMessage()}"
-        for record in filter(_is_about_files, records)
-    )
+def _format_notices(records: list[logging.LogRecord], files: Sequence[Path]) -> list[str]:
+    """Return the lines for the log records that are also printed, as users may not read the log."""
+    from kilonova.conf.config_files import add_location
+
+    lines = []
+    for record in records:
+        text, is_warning = record.getMessage(), record.levelno >= logging.WARNING
+        if record.name in _FILE_LOGGERS:
+            lines.append(f"{'Warning' if is_warning else 'Note'}: {text}")
+        elif is_warning and (record.name in _START_LOGGERS or re.search(r"\[\w+\] \w|\.yaml:\d+: ", text)):
+            lines.append(f"Warning: {add_location(text, files)}")
     return list(dict.fromkeys(lines))
-
-
-def _is_about_files(record: logging.LogRecord) -> bool:
-    """Return whether a log record is about the user's files. These are also printed, as users may not read the log."""
-    if record.name in ("kilonova.conf.review", "kilonova.core.log", "kilonova.http.policy_files"):
-        return True
-    return record.levelno >= logging.WARNING and re.search(r"\[\w+\] \w", record.getMessage()) is not None
 
 
 @contextmanager

@@ -9,15 +9,14 @@ import argparse
 import json
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kilonova.cmd.support import table_output
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.unsupported_options import PROCESSES
-from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
@@ -65,6 +64,7 @@ def _check(arguments: argparse.Namespace) -> int:
 def _review(files: list[Path], services: Collection[str]) -> Review:
     from kilonova.conf.load import load
     from kilonova.conf.review import Finding, Review, review
+    from kilonova.operate.settings_check import check_settings
 
     try:
         conf = load(files, warn=False)
@@ -72,45 +72,14 @@ def _review(files: list[Path], services: Collection[str]) -> Review:
     except ConfigError as error:
         return Review((Finding("", "", "invalid", str(error)),))
     # Some distributions set the driver in a file of their own, so a file with a [libvirt] group is checked for it.
-    found = review(conf, services)
+    found, driver = review(conf, services), conf.compute_driver or "simulated"
     if not conf.compute_driver and any(finding.key.startswith("libvirt.") for finding in found.findings):
-        found = review(conf, services, driver="libvirt.LibvirtDriver")
-    return Review((*found.findings, *dict.fromkeys(_check_settings(conf, placement, services))))
-
-
-def _check_settings(conf: Any, placement: Any, services: Collection[str]) -> Iterator[Finding]:
-    """Read the settings, policy files and vendor data as the services do at their start. Nothing is connected."""
-    from kilonova.agent.settings import AgentSettings
-    from kilonova.compute import settings as compute
-    from kilonova.conf.config_files import add_location
-    from kilonova.conf.review import Finding
-    from kilonova.core import log, log_config
-    from kilonova.http.policy import Policy, load_compute_rules
-    from kilonova.metadata import settings as metadata
-    from kilonova.placement import app, policy
-    from kilonova.scheduler import registry
-    from kilonova.scheduler import settings as scheduler
-
-    readers: tuple[tuple[Collection[str], Callable[[], object]], ...] = (
-        (PROCESSES, lambda: log_config.check_levels(conf.default_log_levels)),
-        (("api", "conductor"), lambda: compute.from_conf(conf)),
-        (("agent",), lambda: AgentSettings.from_conf(conf)),
-        (("api",), lambda: Policy(load_compute_rules(), conf)),
-        (("placement",), lambda: policy.make_policy(app.OPS, placement)),
-        (("metadata", "conductor"), lambda: metadata.from_conf(conf)),
-        (("scheduler",), lambda: registry.load_enabled_filters(scheduler.from_conf(conf))),
-        (("scheduler",), lambda: registry.load_enabled_weighers(scheduler.from_conf(conf))),
-    )
-    for read in (read for users, read in readers if set(users) & set(services)):
-        records: list[logging.LogRecord] = []
-        try:
-            with log.copy_records(records):
-                read()
-        except (ConfigError, KilonovaError) as error:
-            yield Finding("", "", "invalid", add_location(str(error), conf.config_file))
-        for record in records:
-            if record.name.startswith("kilonova.") and record.levelno >= logging.WARNING:
-                yield Finding("", "", "suspicious", add_location(record.getMessage(), conf.config_file))
+        driver = "libvirt.LibvirtDriver"
+        found = review(conf, services, driver=driver)
+    problems = dict.fromkeys(check_settings(conf, placement, services, driver))
+    keys = {problem.key for problem in problems}
+    others = (finding for finding in found.findings if finding.result != "applied" or finding.key not in keys)
+    return Review((*others, *problems))
 
 
 def _to_document(finding: Finding) -> dict[str, object]:

@@ -13,6 +13,7 @@ import msgspec
 from kilonova.core import json
 from kilonova.core.errors import Invalid
 from kilonova.core.pci.addresses import AddressPattern, normalize_hex, parse_pattern
+from kilonova.core.text_files import find_odd_space
 
 LOG = logging.getLogger(__name__)
 
@@ -32,7 +33,7 @@ _TRUTH: Final = dict.fromkeys(("1", "t", "true", "on", "y", "yes"), "true") | di
 class DeviceSpecInvalid(Invalid):
     """A value of `[pci] device_spec` is invalid; the service does not start."""
 
-    code, message = "device_spec_invalid", "[pci]device_spec {text} cannot be used: {why}."
+    code, message = "device_spec_invalid", "[pci] device_spec {text} cannot be used: {why}."
 
 
 class PciDevice(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
@@ -104,15 +105,19 @@ def parse_specs(texts: Iterable[str]) -> tuple[DeviceSpec, ...]:
             parsed = parse_json(text)
             specs += map(_parse_spec, parsed if isinstance(parsed, list) else [parsed])
         except ValueError as error:
-            raise DeviceSpecInvalid(text=text, why=str(error)) from None
+            raise DeviceSpecInvalid(text=text or '""', why=str(error)) from None
     return tuple(specs)
 
 
 def parse_json(text: str) -> Any:
     """Parse the JSON in an option's value. Raises ValueError, with a clause for the operator."""
+    if not text.strip():
+        raise ValueError("it is empty; remove the line")
     try:
         return json.loads(text)
     except ValueError as error:
+        if odd := find_odd_space(text):
+            raise ValueError(f"{odd}, which JSON does not take for a space") from None
         raise ValueError(f"it is not JSON ({str(error).removeprefix('JSON is malformed: ')})") from None
 
 
@@ -131,8 +136,8 @@ def _parse_spec(row: Any) -> DeviceSpec:
         raise ValueError("it has an address and a devname; one of them is enough")
     for key in sorted(row.keys() - {*_KEYS, *_OVERRIDES}):
         if similar := get_close_matches(key.lower(), _KEYS, 1, 0.8):  # a misspelt condition would select every device
-            raise ValueError(f"there is no key {key}, but {similar[0]}")
-        LOG.warning("[pci]device_spec %s: %s is a tag that no alias or port can ask for", text, key)
+            raise ValueError(f"{key} is unknown (did you mean {similar[0]}?)")
+        LOG.warning("[pci] device_spec %s: %s is a tag that no alias or port can ask for", text, key)
     return DeviceSpec(
         normalize_hex("vendor_id", str(row.get("vendor_id", "*")), 0xFFFF),
         normalize_hex("product_id", str(row.get("product_id", "*")), 0xFFFF),

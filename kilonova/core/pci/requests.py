@@ -6,11 +6,12 @@ import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from difflib import get_close_matches
 from typing import Any, Final, Literal
 
 import msgspec
 
-from kilonova.core import ids
+from kilonova.core import ids, json
 from kilonova.core.errors import Invalid
 from kilonova.core.pci.devices import parse_boolean, parse_json
 
@@ -31,7 +32,7 @@ _ID = re.compile(r"[0-9a-f]{4}")
 class AliasInvalid(Invalid):
     """A value of `[pci] alias` is invalid; the service does not start."""
 
-    code, message = "alias_invalid", "[pci]alias {text} cannot be used: {why}."
+    code, message = "alias_invalid", "[pci] alias {text} cannot be used: {why}."
 
 
 class AliasUnknown(Invalid):
@@ -89,13 +90,13 @@ def parse_aliases(texts: Iterable[str], *, in_placement: bool = False) -> dict[s
                 _add_alternative(aliases[alias.name], alias, in_placement) if alias.name in aliases else alias
             )
         except ValueError as error:
-            raise AliasInvalid(text=text, why=str(error)) from None
+            raise AliasInvalid(text=text or '""', why=str(error)) from None
     return aliases
 
 
 def _add_alternative(first: Alias, other: Alias, in_placement: bool) -> Alias:
     if in_placement:
-        raise ValueError("with [filter_scheduler]pci_in_placement, a name has one alias; use a common resource_class")
+        raise ValueError("with [filter_scheduler] pci_in_placement, a name has one alias; use a common resource_class")
     if len({(alias.numa_policy or "legacy", alias.specs[0].get("dev_type")) for alias in (first, other)}) > 1:
         raise ValueError(f"another alias {first.name} has another device_type or numa_policy")
     return Alias(first.name, first.specs + other.specs, first.numa_policy)
@@ -105,7 +106,9 @@ def _parse_alias(row: Any, in_placement: bool) -> Alias:
     if not isinstance(row, dict) or not isinstance(row.get("name"), str) or not 0 < len(row["name"].strip()) <= 256:
         raise ValueError("it is not a JSON object with a name of 1 to 256 characters")
     if unknown := sorted(row.keys() - _ALIAS_KEYS):
-        raise ValueError(f"an alias has no {', '.join(unknown)}")
+        similar = get_close_matches(unknown[0].lower(), _ALIAS_KEYS, 1, 0.8)
+        hint = f" (did you mean {similar[0]}?)" if similar else ""
+        raise ValueError(f"an alias has no {', '.join(unknown)}{hint}")
     for key, choices in (("device_type", _ALIAS_TYPES), ("numa_policy", NUMA_POLICIES), ("capability_type", ("pci",))):
         if key in row and row[key] not in choices:
             raise ValueError(f"{key} is none of {', '.join(choices)}")
@@ -114,9 +117,10 @@ def _parse_alias(row: Any, in_placement: bool) -> Alias:
     if in_placement and len(known_ids) < 2 and "resource_class" not in spec:
         raise ValueError("it needs vendor_id and product_id, or a resource_class")
     if not in_placement and not known_ids:
-        raise ValueError("it needs vendor_id and product_id, unless [filter_scheduler]pci_in_placement is set")
+        raise ValueError("it needs vendor_id and product_id, unless [filter_scheduler] pci_in_placement is set")
     if not in_placement and spec.keys() & {"resource_class", "traits"}:
-        LOG.warning("[pci]alias %s: resource_class and traits need [filter_scheduler]pci_in_placement", name)
+        text = json.dump_str(row)
+        LOG.warning("[pci] alias %s: resource_class and traits need [filter_scheduler] pci_in_placement", text)
     return Alias(name, (spec,), row.get("numa_policy"))
 
 

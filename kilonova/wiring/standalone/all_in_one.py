@@ -320,7 +320,7 @@ def _start_agent(agent: Agent, all_hosts: bool) -> None:
     deadline = clock.monotonic() + _READY_TIMEOUT
     agent.start()
     if not agent.wait_ready(_READY_TIMEOUT):
-        LOG.warning("The hypervisors are not all known after %s seconds", _READY_TIMEOUT)
+        LOG.warning("The hypervisors are not all known after %g seconds; see the log", _READY_TIMEOUT)
     while all_hosts and not agent.settled and clock.monotonic() < deadline:
         clock.sleep(0.01)
 

@@ -13,6 +13,7 @@ import pytest
 from kilonova.agent.claims import ClaimRefused, Claims
 from kilonova.agent.hardware import CpuSetsInvalid, build_topology, get_cpu_sets
 from kilonova.agent.inventory import CardSpecInvalid, build_host_report, build_provider
+from kilonova.agent.reserved_pages import ReservedPages
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import ids
@@ -33,7 +34,7 @@ HARDWARE = Hardware(2, 2, 1, ((2048, 512),), (("gpu", 2), ("nic", 1)))
 SETTINGS = AgentSettings(
     cpu_shared_set="0,4",
     cpu_dedicated_set="1-3,5-15",
-    reserved_huge_pages=({"node": "1", "size": "2048", "count": "12"},),
+    reserved_huge_pages=(ReservedPages(1, 2048, 12),),
     device_spec=parse_specs(('{"vendor_id": "10de"}', '{"vendor_id": "8086"}')),
 )
 

@@ -46,7 +46,7 @@ def test_a_hosts_own_entry_replaces_that_for_every_host(tmp_path: Path, encoding
     [
         ('"1.0"', '"2.0"', "2: schema_version is 2.0"),
         ("  schema_version", "\tschema_version", "2: .*not with a tab"),
-        ("providers:", "provider:", "3: the file has no 'provider', only providers"),
+        ("providers:", "provider:", "3: the file has no 'provider' .did you mean providers"),
         ("$COMPUTE_NODE", "node-1", "5: 'node-1' is neither a UUID"),
         ("CUSTOM_LLC", "VCPU", "8: the resource class 'VCPU' is not CUSTOM_"),
         ("total: 22", "total: many", "9: total of CUSTOM_LLC must be an integer from 1"),
@@ -72,3 +72,9 @@ def test_what_has_no_effect_causes_a_warning(tmp_path: Path, caplog: pytest.LogC
     load_directory(tmp_path)
     assert "one.yaml:19: colour has no effect" in caplog.text
     assert "two.yml is not read" in caplog.text
+
+
+def test_a_no_break_space_is_named_unless_it_is_in_a_comment(tmp_path: Path) -> None:
+    (tmp_path / "provider.yaml").write_text("# a\u00a0comment\n" + FILE.replace("  schema", "\u00a0 schema"))
+    with pytest.raises(ProviderConfigInvalid, match=r"provider.yaml:3: .*U\+00A0 \(no-break space\)"):
+        load_directory(tmp_path)

@@ -1,0 +1,101 @@
+"""Reads a configuration with the parsers that the services use at their start, for `kilonova config check`."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from typing import Any, Final
+
+from kilonova.agent import hardware
+from kilonova.agent.settings import AgentSettings
+from kilonova.compute import settings as compute
+from kilonova.compute.servers.password_encryption import PasswordCipher
+from kilonova.conf import database_urls
+from kilonova.conf.config_files import find_option, has_location
+from kilonova.conf.errors import ConfigError
+from kilonova.conf.review import Finding, Result
+from kilonova.conf.unsupported_options import PROCESSES
+from kilonova.core import log, log_config
+from kilonova.core.errors import KilonovaError
+from kilonova.http.policy import Policy, load_compute_rules
+from kilonova.metadata import settings as metadata
+from kilonova.placement import app, policy
+from kilonova.scheduler import registry
+from kilonova.scheduler import settings as scheduler
+from kilonova.sql import urls
+from kilonova.virt.host import HostState
+from kilonova.virt.libvirt.settings import LibvirtSettings
+from kilonova.virt.simulated.hardware import build_cells, build_devices
+from kilonova.virt.simulated.settings import SimulatedSettings
+
+_CONTROL: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
+
+
+def check_settings(conf: Any, placement: Any, services: Collection[str], driver: str) -> Iterator[Finding]:
+    """Yield the errors and warnings that the services would have for their settings and files. Nothing is connected."""
+    readers: tuple[tuple[Collection[str], Callable[[], object]], ...] = (
+        (PROCESSES, lambda: log_config.check_levels(conf.default_log_levels)),
+        (("api", "conductor"), lambda: compute.from_conf(conf)),
+        (("api", "conductor"), lambda: PasswordCipher(conf.password_keys)),
+        (("api", "conductor"), lambda: _check_notifications(conf)),
+        (("agent",), lambda: _check_agent(conf, driver)),
+        (("agent",), lambda: driver == "libvirt.LibvirtDriver" and LibvirtSettings.from_conf(conf)),
+        (("api",), lambda: Policy(load_compute_rules(), conf)),
+        (("placement",), lambda: policy.make_policy(app.OPS, placement)),
+        (("metadata", "conductor"), lambda: metadata.from_conf(conf)),
+        (("scheduler",), lambda: registry.load_enabled_request_filters(scheduler.from_conf(conf))),
+        (("scheduler",), lambda: registry.load_enabled_filters(scheduler.from_conf(conf))),
+        (("scheduler",), lambda: registry.load_enabled_weighers(scheduler.from_conf(conf))),
+        ((*_CONTROL, "agent"), lambda: _check_transport(conf)),
+        (_CONTROL, partial(_check_database, conf, "api_database")),
+        (_CONTROL, partial(_check_database, conf, "database")),
+        (("placement",), partial(_check_database, placement, "placement_database")),
+        (("embedded",), partial(_check_database, conf, "embedded")),
+    )
+    for read in (read for users, read in readers if set(users) & set(services)):
+        records: list[logging.LogRecord] = []
+        try:
+            with log.copy_records(records):
+                read()
+        except (ConfigError, KilonovaError) as error:
+            yield _build_finding("invalid", str(error), conf)
+        for record in records:
+            if record.name.startswith("kilonova.") and record.levelno >= logging.WARNING:
+                yield _build_finding("suspicious", record.getMessage(), conf)
+
+
+def _build_finding(result: Result, message: str, conf: Any) -> Finding:
+    key, location = find_option(message, conf.config_file)
+    return Finding("" if has_location(message) else location, key, result, message)
+
+
+def _check_agent(conf: Any, driver: str) -> None:
+    """Check an agent's options. The hardware of simulated hosts is in the configuration, so they are checked for it."""
+    settings = AgentSettings.from_conf(conf)
+    if driver != "simulated":
+        hardware.check_options(settings)
+        return
+    layout, size = SimulatedSettings.from_conf(conf).hardware, conf.simulated
+    cells, devices = build_cells(layout, size.vcpus, size.memory_mb), build_devices(layout)
+    hardware.check_host(HostState(size.vcpus, size.memory_mb, size.local_gb, cells=cells, devices=devices), settings)
+
+
+def _check_transport(conf: Any) -> None:
+    if conf.transport_url:
+        from kilonova.bus import amqp
+
+        amqp.build_messaging_options(conf)
+
+
+def _check_notifications(conf: Any) -> None:
+    if set(conf.oslo_messaging_notifications.driver) - {"", "noop"}:
+        from kilonova.bus import oslo_notifier
+
+        oslo_notifier.build_notifier_options(conf)
+
+
+def _check_database(conf: Any, group: str) -> None:
+    if database_urls.is_configured(conf, group):
+        url = database_urls.get_embedded_url(conf, "identity") if group == "embedded" else conf[group].connection
+        urls.parse(url)
