@@ -11,6 +11,7 @@ from kilonova.compute.cell_fanout import read_cell, read_each
 from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import clock, ids
 from kilonova.core.errors import Invalid, NotFound, Unsupported
+from kilonova.core.instance_names import format_instance_name
 from kilonova.db.queries import compute_nodes, host_workload
 from kilonova.db.queries.compute_nodes import ComputeNode
 from kilonova.sql.connection import Connection
@@ -161,7 +162,7 @@ def _to_hypervisors(
             None
             if servers_by_host is None
             else tuple(
-                ServerOnHypervisor(server.uuid, api.settings.instance_name_template % server.id)
+                ServerOnHypervisor(server.uuid, format_instance_name(api.settings.instance_name_template, server))
                 for server in servers_by_host.get(node.host, ())
             ),
         )

@@ -81,7 +81,8 @@ OPTS = (
     cfg.StrOpt(
         "instance_name_template",
         default="instance-%08x",
-        help="Template for guest names on the hypervisor; %08x is the server's number.",
+        help="Template for the instance names that administrators see. It has the server's number, as in %08x, or the "
+        "named fields id, uuid, hostname and display_name, as in %(uuid)s.",
     ),
     cfg.IntOpt(
         "max_local_block_devices",

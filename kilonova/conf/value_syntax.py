@@ -9,10 +9,12 @@ import ipaddress
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from types import SimpleNamespace
 from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.conf.unsupported_options import LIBVIRT
+from kilonova.core.instance_names import FIELDS, format_instance_name
 
 
 @dataclass(frozen=True)
@@ -67,12 +69,21 @@ def _match(pattern: str) -> Callable[[str], object]:
     return lambda text: re.fullmatch(pattern, text)
 
 
+def _is_name_template(text: str) -> bool:
+    server = SimpleNamespace(**dict.fromkeys(FIELDS, "text") | {"id": 1})
+    try:
+        return bool(format_instance_name(text, server))
+    except KeyError:
+        return False
+
+
 _URL: Final = "a URL that starts with http:// or https://"
 _INTERFACE: Final = "(public|internal|admin)(URL)?"
 
 SYNTAXES: Final = (
-    Syntax(r"DEFAULT\.instance_name_template", lambda text: text % 1,
-           "a template with one place for the server's number, such as instance-%08x", ("api", "conductor")),
+    Syntax(r"DEFAULT\.instance_name_template", _is_name_template,
+           f"a template with the server's number, as in instance-%08x, or with {', '.join(FIELDS)}, as in %(uuid)s",
+           ("api", "conductor")),
     Syntax(r"serial_console\.port_range", _is_port_range, "first:last, with ascending ports up to 65535", (LIBVIRT,)),
     Syntax(r"embedded\.(private|public)_cidr", lambda text: ipaddress.ip_network(text, strict=False),
            "an address range such as 10.0.0.0/24", ("embedded",)),

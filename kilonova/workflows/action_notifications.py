@@ -12,6 +12,7 @@ from kilonova.compute.servers import notifications as of_servers
 from kilonova.compute.servers.actions import CREATE, ROWS, find_by_workflow
 from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext, ServerNotification
 from kilonova.core import clock
+from kilonova.core.instance_names import format_instance_name
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
@@ -81,7 +82,7 @@ class ActionNotifications:
         def send() -> None:
             server = servers.get(database, uuid, deleted=True)
             if server is not None:
-                guest = self._api.settings.instance_name_template % server.id
+                guest = format_instance_name(self._api.settings.instance_name_template, server)
                 host = server.host or run.order.host or self._api.settings.host
                 self._send(
                     row, NotificationContext(server, ctx, phase, failure, run.params, extra, tags, guest, host=host)

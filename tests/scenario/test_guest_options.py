@@ -124,3 +124,14 @@ def test_only_a_host_that_verifies_signatures_takes_trusted_certificates(
         wait_until(lambda: demo.get(f"/servers/{server}")["server"]["status"] == "ACTIVE")
         wait_for_status(demo, server, "ACTIVE")
     delete(demo, server, refused["id"])
+
+
+def test_the_instance_name_template_may_name_fields(tmp_path: Path) -> None:
+    with start_cloud(
+        tmp_path / "state", hosts=1, config="[DEFAULT]\ninstance_name_template = %(hostname)s-%(uuid)s"
+    ) as at:
+        server = boot(at.admin, name="Web 1")
+        name = f"web-1-{server['id']}"
+        assert server["OS-EXT-SRV-ATTR:instance_name"] == name
+        (hypervisor,) = at.admin.at("2.53").get("/os-hypervisors?with_servers=true")["hypervisors"]
+        assert hypervisor["servers"] == [{"uuid": server["id"], "name": name}]

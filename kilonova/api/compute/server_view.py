@@ -16,6 +16,7 @@ from kilonova.compute.servers.fault_text import redact
 from kilonova.core import clock, states
 from kilonova.core.escaping import to_url_segment
 from kilonova.core.image_properties import KNOWN_PROPERTIES
+from kilonova.core.instance_names import format_instance_name
 from kilonova.core.server import Server
 from kilonova.http.fields import AnyOf, Arr, Enum, Field, Map
 from kilonova.http.response_types import FLAG, LABELS, LINKED, LINKS, NUMBER, OBJECT, TEXT, TEXT_OR_NONE, TEXTS, whole
@@ -156,7 +157,7 @@ def _format_security_groups(detail: ServerDetail, req: ComputeRequest) -> Any:
 
 def _format_instance_name(detail: ServerDetail, req: ComputeRequest) -> str:
     template: str = req.api.settings.instance_name_template
-    return "" if not detail.scheduled else template % detail.server.id
+    return "" if not detail.scheduled else format_instance_name(template, detail.server)
 
 
 def _get_root_device(detail: ServerDetail, req: ComputeRequest) -> str | None:

@@ -14,7 +14,7 @@ from kilonova.sql.connection import Connection
 _I, _M = instances.c, migrations.c
 
 _SERVERS = (
-    sa.select(_I.host, _I.id, _I.uuid, _I.display_name)
+    sa.select(_I.host, _I.id, _I.uuid, _I.display_name, _I.hostname)
     .where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), _I.deleted == sa.false(), _I.hidden == sa.false())
     .order_by(_I.id)
 )
@@ -51,6 +51,7 @@ class HostedServer(NamedTuple):
     id: int
     uuid: str
     display_name: str
+    hostname: str
 
 
 def list_servers(connection: Connection, hosts: Sequence[str]) -> dict[str, list[HostedServer]]:

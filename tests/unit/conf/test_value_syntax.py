@@ -69,7 +69,7 @@ def check(tmp_path, monkeypatch, capsys):
         ("[simulated]\nfaults = spawn", "is not a fault"),
         ("[libvirt]\ncpu_mode = custom", "must be set together"),
         (f"[serial_console]\nport_range = 20:10{LIBVIRT}", "ascending"),
-        ("[DEFAULT]\ninstance_name_template = %(uuid)s", "the server's number"),
+        ("[DEFAULT]\ninstance_name_template = %(colour)s", "the server's number"),
         ("[DEFAULT]\npassword_keys = hidden", "32 bytes"),
         ("[DEFAULT]\ntransport_url = rabit://me:hidden@127.0.0.1", "rabbit://"),
         ("[database]\nconnection = oracle://me:hidden@127.0.0.1/a", "oracle is none of"),
