@@ -29,12 +29,15 @@ class Known:
 _SUCCESS, _REFUSAL = "20.", "4.."
 _NO_BODY = "Content type of a response without a body"
 _CASE = "Letter case and trailing spaces in names and ids"
-_UPPER_ID = "A server's id in upper case"
+_UPPER_ID = "An id in upper case"
 _EARLY = "Requests that Nova accepts, and that then fail"
 _IGNORED = "Invalid input that Nova ignores"
 _EVENTS = "Events of instance actions"
 _HYPERVISOR = "Values of the hypervisor"
 _HOST_ACTIONS = "Actions of `os-hosts`"
+_FALSE = "A word for false as `return_reservation_id` or an attachment's `delete_on_termination`"
+_IMAGE_METADATA = "Changing an image's metadata through the Compute API"
+_STORAGE = "Live migration without block migration"
 KNOWN = (
     Known("Requests for which Nova returns 500", "", "status", "500", "[24].."),
     Known("Text of error messages", "", r".*\.message|body", "<message>", "<message> … .*"),
@@ -82,7 +85,7 @@ KNOWN = (
     Known(_IGNORED, "remote_console.protocol = 'serial'", "status", "200", "400"),
     Known(_IGNORED, r"^GET /os-migrations: \?hidden", "status", "200", "400"),
     Known(
-        "`return_reservation_id` as a word for false",
+        _FALSE,
         "return_reservation_id = 'Off'",
         "body.*|headers.location|state.action",
     ),
@@ -99,12 +102,12 @@ KNOWN = (
     Known(
         "Properties of a snapshot",
         "",
-        r"state.images.\*.(boot_roles|owner_(user|project)_name|old_vm_state)",
+        r"state.images.\*.(boot_roles|owner_(user|project)_name|old_vm_state|locked_reason)",
         kilonova="<missing>",
     ),
     Known(
         _EVENTS,
-        '"shelve"|"os-migrateLive"|^stopped: rebuild|^offloaded: (forceDelete|delete)',
+        '"shelve"|"os-migrateLive"|^stopped: rebuild|^(offloaded|unscheduled): (forceDelete|delete)',
         "state.action.events.*",
     ),
     Known("Evacuation of a server without a host", "^(offloaded|unscheduled): evacuate", "status", "400", "409"),
@@ -113,6 +116,25 @@ KNOWN = (
         "^offloaded: os-resetState",
         r"state.servers.\*.(.*vm_state|status|progress)",
     ),
+    Known(_FALSE, "volumeAttachment.delete_on_termination = 'Off'", "state.*delete_on_termination", "True", "False"),
+    Known(_UPPER_ID, "os-interface: <server> in upper case", "status", "404", "200"),
+    Known(_UPPER_ID, "^PUT .*os-volume_attachments/{id}: <attached volume> in upper case", "status", "403", "202"),
+    Known(
+        "Snapshot of a volume-backed server",
+        "^volume backed: createImage",
+        r"state.images.\*.(base_image_ref|image_type|instance_uuid|min_disk|user_id)",
+    ),
+    Known(_CASE, r"^GET /images.*: \?name in another case", "body.images.ids"),
+    Known(_IGNORED, r"^GET /images.*: \?min(Ram|Disk)", "status", "200", "400"),
+    Known(_IMAGE_METADATA, "/images/{image_id}/metadata", "state.images.*visibility", "private", "shared"),
+    Known(_IMAGE_METADATA, "^PUT /images/{image_id}/metadata: metadata with a key padded", "body.metadata. ?Key ?"),
+    Known(_IGNORED, "security_group_rule.(from|to)_port as a fraction", "status", "200", "400"),
+    Known("Text of error messages", "^POST /os-volumes: volume.availability_zone empty", "body.badRequest.message"),
+    Known("`GET /v2/versions/v2.1`", "^GET /versions/{id}: valid under /v2", "body.version.*"),
+    Known(_STORAGE, "block_migration = (False|'Off')", "status", "202", "400"),
+    Known(_STORAGE, "block_migration = (False|'Off')", "state.*"),
+    Known(_CASE, "evacuate: host in another case", "status", "400", "404"),
+    Known("`os-getRDPConsole`", "os-getRDPConsole", "status", "400", "410"),
     Known(_EARLY, "^an external network", "status", "202", "403"),
     Known(_EVENTS, "^evacuate from a host that is down @2.(67|95)", "state.action.events"),
     Known(_HYPERVISOR, "/diagnostics", r"body\..*", "(?!<missing>).*", "(?!<missing>).*"),

@@ -23,12 +23,12 @@ _BY_TYPE = frozenset((
 _UNORDERED = frozenset((
     "aggregates", "availabilityZoneInfo", "extensions", "flavor_access", "hosts", "hosts_not_run", "hypervisors",
     "interfaceAttachments",
-    "members", "networks", "rules", "security_groups", "services", "tags",
+    "images", "members", "networks", "rules", "security_groups", "services", "tags",
 ))  # fmt: skip
 """Lists whose order Nova leaves to a database or another service."""
 _NUMBERED = frozenset(("id", "compute_id", "dest_compute_id"))
 _PATTERNS = tuple((re.compile(pattern), replacement) for pattern, replacement in (
-    (r"https?://(controller:9292|127\.0\.0\.1:8774/image)", "<glance>"),
+    (r"https?://(controller:9292|127\.0\.0\.1:8774/image)/*", "<glance>/"),
     (r"https?://(controller:5000|127\.0\.0\.1:8774/identity)(/v3)?", "<keystone>"),
     (r"https?://(controller|127\.0\.0\.1):8774(/compute)?", "<compute>"),
     (r"(?<![0-9a-f])[0-9a-f]{8}(-[0-9a-f]{4}){3}-(?!0{12})[0-9a-f]{12}", "<uuid>"),
@@ -64,6 +64,8 @@ class _Normalizer:
         if key in _BY_TYPE and value not in (None, ""):
             return f"<{type(value).__name__}>"
         if isinstance(value, dict):
+            if "alias" in value:  # an extension
+                value = value | {"description": "<text>"}
             if str(value.get("public_key")).startswith("ssh-rsa"):  # generated: the cases import another type
                 value = value | {"public_key": "<generated>", "fingerprint": "<generated>"}
             return {self.text(name): self.value(member, name) for name, member in value.items()}
@@ -77,6 +79,17 @@ class _Normalizer:
     def _string(self, text, key):
         if key in ("message", "detail"):
             return _reduce_message(text)
+        if key == "block_device_mapping":  # an image's property, in which defaults may be absent
+            return self.value(
+                [
+                    {
+                        name: item
+                        for name, item in entry.items()
+                        if item is not None and (name, item) != ("no_device", False)
+                    }
+                    for entry in json.loads(text)
+                ],
+            )
         if key == "adminPass" and _GENERATED_PASSWORD.fullmatch(text):
             return "<password>"
         if key == "href" and "?" in text:

@@ -201,7 +201,9 @@ PROXIES = (
     Example("GET /os-floating-ips/{id}", "/os-floating-ips/<floating ip>"),
     Example("POST /os-floating-ips", body={"pool": "public"}, changes=("floating ips",)),
     Example("DELETE /os-floating-ips/{id}", "/os-floating-ips/<floating ip>", changes=("floating ips",)),
-    Example("GET /os-security-groups", query=_PAGE | {"all_tenants": "False"}, given=("rule",)),
+    # Nova takes its pages from a list in the order of the random ids, which also has the projects of earlier runs.
+    Example("GET /os-security-groups", query={"limit": "9", "offset": "9"}, given=("rule",)),
+    Example("GET /os-security-groups", "/os-security-groups?offset=999999", only=(), query={"all_tenants": "True"}),
     Example("GET /os-security-groups/{id}", _G, given=("rule",)),
     _security("POST /os-security-groups", body=_SECURITY_GROUP),
     _security("PUT /os-security-groups/{id}", _G, _SECURITY_GROUP),

@@ -84,10 +84,17 @@ def _server(*actions, kinds=("servers",), parts=(), hints=None, **fields):
     return Recipe(create, kinds, parts)
 
 
-def _attach(name, path, body, session):
-    session.change_server(session["networked server"], "POST", path, body)
-    KINDS["volumes"].wait(session.project)
-    return session[name]
+def _attach_volume(session):
+    volume, body = session["second volume"], {"volumeAttachment": {"volumeId": "<second volume>"}}
+    session.change_server(session["networked server"], "POST", "/os-volume_attachments", body)
+    session.project.wait(lambda: KINDS["volumes"].list(session.project)[volume]["status"], "in-use".__eq__)
+    return volume
+
+
+def _attach_port(session):
+    body = {"interfaceAttachment": {"port_id": "<port>"}}
+    session.change_server(session["networked server"], "POST", "/os-interface", body)
+    return session["port"]
 
 
 def _delete_server(session):
@@ -198,16 +205,8 @@ RECIPES = {
     "fixed address": _find(
         "/servers/<networked server>/ips", "addresses", "private", 0, "addr", parts=("networked server",)
     ),
-    "attached volume": Recipe(
-        partial(
-            _attach, "second volume", "/os-volume_attachments", {"volumeAttachment": {"volumeId": "<second volume>"}},
-        ),
-        ("servers",), ("networked server", "second volume"),
-    ),
-    "attached port": Recipe(
-        partial(_attach, "port", "/os-interface", {"interfaceAttachment": {"port_id": "<port>"}}),
-        WITH_PORTS, ("networked server", "port"),
-    ),
+    "attached volume": Recipe(_attach_volume, ("servers",), ("networked server", "second volume")),
+    "attached port": Recipe(_attach_port, WITH_PORTS, ("networked server", "port")),
     "grouped server": _server(parts=("server group",), hints={"group": "<server group>"}),
     "volume backed server": _server(kinds=("servers", "volumes"), imageRef="", block_device_mapping_v2=[ROOT_VOLUME]),
     "active server": _server(),

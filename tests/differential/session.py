@@ -54,6 +54,7 @@ class Session:
             if request.method != "GET" and response.status not in UNCHANGED:
                 results[-1]["state"] = self._read_state(case, request, response)
                 changed, failed = changed or response.status != 409, failed or response.status >= 500
+            failed = failed or _may_leave_traces(case, request, response)
         names = dict(self.names)
         if failed or (changed and case.undo is None):
             self.clean()
@@ -131,8 +132,12 @@ class Session:
             found = [resource for id, resource in kind.wait(self.project).items() if id not in hidden]
             state[name] = [{key: resource[key] for key in kind.fields or resource} for resource in found]
         if case.then and response.status < 300:
-            state["then"] = [self.send(request).body for request in case.then]
+            state["then"] = [self._read_settled(request) for request in case.then]
         return state
+
+    def _read_settled(self, request):
+        """Return the body of a response in which no migration is running. In Nova, one ends after its server's task."""
+        return self.project.wait(lambda: self.send(request).body, lambda body: "'running'" not in str(body))
 
     def _find_server(self, request, response):
         _, collection, *rest = self._fill(request.path).partition("?")[0].split("/")
@@ -166,6 +171,13 @@ class Session:
             metadata = {"metadata": {"ram_weight_multiplier": multiplier, "build_failure_weight_multiplier": "0"}}
             for action in ({"add_host": {"host": host}}, {"set_metadata": metadata}):
                 self.ok("POST", f"/os-aggregates/{made}/action", action, user="admin")
+
+
+def _may_leave_traces(case, request, response):
+    """Tell whether a request may have changed something although it was refused."""
+    if request.method != "GET" and case.label.endswith("in upper case"):  # Nova attaches a port, and returns 404
+        return True
+    return "os-migrateLive" in case.label and response.status == 400 and "Invalid input" not in str(response.body)
 
 
 def _describe(response):
