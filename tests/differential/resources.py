@@ -97,6 +97,12 @@ def _attach_port(session):
     return session["port"]
 
 
+def _associate_address(session):
+    body = {"addFloatingIp": {"address": "<floating address>"}}
+    session.ok("POST", "/servers/<networked server>/action", body, version="2.43")
+    return session["floating address"]
+
+
 def _delete_server(session):
     made = _server(name="gone").create(session)
     session.change_server(made, "DELETE", "")
@@ -207,6 +213,7 @@ RECIPES = {
     ),
     "attached volume": Recipe(_attach_volume, ("servers",), ("networked server", "second volume")),
     "attached port": Recipe(_attach_port, WITH_PORTS, ("networked server", "port")),
+    "associated address": Recipe(_associate_address, ("floating ips",), ("networked server", "floating address")),
     "grouped server": _server(parts=("server group",), hints={"group": "<server group>"}),
     "volume backed server": _server(kinds=("servers", "volumes"), imageRef="", block_device_mapping_v2=[ROOT_VOLUME]),
     "active server": _server(),

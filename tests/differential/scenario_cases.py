@@ -4,7 +4,7 @@ import random
 
 from kilonova.api.compute import removed_operations, volumes_boot
 from tests.differential.cases import UNKNOWN, Case, Request
-from tests.differential.resources import NETWORKS, PUBLIC_KEY, SERVER
+from tests.differential.resources import FIXED_IP, NETWORKS, PUBLIC_KEY, SERVER
 
 STATES = (
     "active", "stopped", "paused", "suspended", "rescued", "resized", "offloaded", "failed", "locked", "unscheduled",
@@ -162,7 +162,7 @@ def build_workflows():
     key = Request("POST", "/os-keypairs", {"keypair": {"name": "Line", "public_key": f"{PUBLIC_KEY}\n"}})
     floating = [
         Request("POST", "/servers/<networked server>/action", {verb: {"address": "<floating address>"}}, "2.43")
-        for verb in ("addFloatingIp", "removeFloatingIp")
+        for verb in ("addFloatingIp", "removeFloatingIp", "removeFloatingIp")
     ]
     for label, requests, *kinds in (
         ("an anti-affinity group fills the hosts", [in_group] * 4, "server groups"),
@@ -170,6 +170,7 @@ def build_workflows():
         ("a forced host", [create(user, availability_zone="nova:sim-0003") for user in ("member", "admin")]),
         ("an automatic network", [create(networks="auto")], "ports"),
         ("an external network", [create(networks=[{"uuid": "<public network>"}])], "ports"),
+        ("a fixed IP on a shared network", [create(networks=[{"uuid": "<network>", "fixed_ip": FIXED_IP}])], "ports"),
         ("two networks", [create(networks=NETWORKS * 2)], "ports"),
         ("an existing root volume", [create(imageRef="", block_device_mapping_v2=[root])] * 2, "volumes"),
         ("a private flavor", [create(user, flavorRef="<flavor>") for user in ("member", "admin")]),

@@ -259,10 +259,12 @@ POWER_ACTIONS = (
     _action("resume", server="suspended server"),
     _action("rescue", {}, {"adminPass": "Secret", "rescue_image_ref": "<image>"}),
     _action("unrescue", server="rescued server"),
-    _action("addFixedIp", {"networkId": "<network>"}, server="networked server", changes=WITH_PORTS),
-    _action("removeFixedIp", {"address": "<fixed address>"}, server="networked server", changes=WITH_PORTS),
+    _action("addFixedIp", {"networkId": "<network>"}, server="networked server", changes=WITH_PORTS, user="admin"),
+    _action(
+        "removeFixedIp", {"address": "<fixed address>"}, server="networked server", changes=WITH_PORTS, user="admin",
+    ),
     _action("addFloatingIp", {"address": "<floating address>"}, {"fixed_address": "<fixed address>"}, **_FLOATING),
-    _action("removeFloatingIp", {"address": "<floating address>"}, **_FLOATING),
+    _action("removeFloatingIp", {"address": "<associated address>"}, **_FLOATING),
     _action("addSecurityGroup", {"name": "default"}, server="networked server", changes=WITH_PORTS),
     _action("removeSecurityGroup", {"name": "Web"}, server="networked server", changes=WITH_PORTS),
 )  # fmt: skip

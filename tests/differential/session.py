@@ -3,6 +3,7 @@
 import json
 import uuid
 from contextlib import suppress
+from functools import partial
 
 from tests.differential.cases import PLACEHOLDER, Request
 from tests.differential.kinds import KINDS
@@ -126,6 +127,9 @@ class Session:
         state = {}
         if "servers" in case.changes and (server := self._find_server(request, response)):
             state["action"] = self._wait_for_action(server, response)
+            if "FixedIp" in case.label and response.status == 202:  # which starts neither an action nor a task
+                read = partial(self.project.get, f"/servers/{server}/ips")
+                self.project.wait(read, lambda found: len(found["addresses"].get("private", ())) != 1, EVENT_TIMEOUT_S)
         unrelated = {self.names[name] for name in self._made - self._include_parts(set(case.needs))}
         for name in case.changes:
             kind, hidden = KINDS[name], self._baseline[name] | unrelated

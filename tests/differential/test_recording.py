@@ -50,7 +50,9 @@ def test_each_field_and_each_query_parameter_is_varied():
 
 def test_the_page_has_the_listed_differences_and_the_size_of_the_recording():
     text, results = PAGE.read_text(encoding="utf-8"), recording.load()
-    rows = [line.split("|")[1].strip() for line in text.partition("\n## Differences")[2].splitlines() if line[:2] == "| "]
+    rows = [
+        line.split("|")[1].strip() for line in text.partition("\n## Differences")[2].splitlines() if line[:2] == "| "
+    ]
     assert set(rows) - {"Case"} == {known.title for known in KNOWN}
     assert f"{len(results):,} cases with {sum(map(len, results.values())):,} requests" in text
 
