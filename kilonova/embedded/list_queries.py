@@ -236,7 +236,7 @@ def _choose_plan(c: Connection, page_spec: _Page, conditions: Conditions) -> Sca
     ordered_terms = [term for term in options if page_spec.by_time and term.kind in ("is", "any")]
     if len(options) == 1 and (limit is None or (options[0].kind == "is" and ordered_terms)):
         return ScanPlan(options[0], few=options[0].kind != "is" or not ordered_terms)
-    threshold = max(MAX_SORTED_ROWS, 5 * (limit or 0))
+    threshold = min(max(MAX_SORTED_ROWS, 5 * (limit or 0)), 2**31 - 2)  # PostgreSQL binds a 32-bit integer
     counts = run(
         c, _build_term_counts(table, options, c.dialect.name), {**conditions.values, "most": threshold + 1}
     ).one()
