@@ -62,6 +62,7 @@ def from_request(
     root_name = block_device_mapping.get_root_device_name(image)
     requested = [block_device_mapping.from_legacy(entry, root_name) for entry in legacy or []]
     for entry in modern or []:
+        _check_source(entry)
         requested.append(block_device_mapping.from_v2(entry, has_image=image is not None))
         if image is not None and requested[-1].destination_type == "volume" and requested[-1].device_name == root_name:
             raise DeviceInvalid(why=f"{root_name} is the root disk, which the image {image.id} becomes.")
@@ -159,6 +160,13 @@ def _check_order(devices: list[BlockDevice]) -> None:
     order = sorted(device.boot_index for device in devices if device.boot_index is not None)
     if order != list(range(len(order))):
         raise DeviceInvalid(why=f"boot indexes must be 0, 1, 2 … without gaps or repetitions, not {order}.")
+
+
+def _check_source(entry: dict[str, Any]) -> None:
+    """Refuse a requested v2 mapping that names a resource of another kind than its source, which would be ignored."""
+    for source in ("volume", "snapshot", "image"):
+        if f"{source}_id" in entry and entry.get("source_type") != source:
+            raise DeviceInvalid(why=f"{source}_id does not fit the source_type. Give the source's id as uuid.")
 
 
 def _check_names(devices: list[BlockDevice]) -> None:
