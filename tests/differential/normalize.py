@@ -40,7 +40,7 @@ _PATTERNS = tuple((re.compile(pattern), replacement) for pattern, replacement in
     (r"\bi-[0-9a-f]{8}\b", "<ec2 id>"),
     (r"^instance-[0-9a-f]{8}$", "<instance name>"),
     (r"\btap[0-9a-f]{8}-[0-9a-f]{2}\b", "<tap>"),
-    (r"^/dev/[sv]d", "/dev/<bus>d"),  # Nova's fake driver has no virtio
+    (r"^(/dev/)?[sv]d(?=[a-z]$)", r"\1<bus>d"),  # Nova's fake driver has no virtio
     (r"^[0-9a-f]{32}$", "<hex>"),
 ))  # fmt: skip
 _LONG_ID = re.compile("[0-9a-z-]{12,}")
@@ -104,6 +104,8 @@ class _Normalizer:
         if "vary" in headers:
             headers["vary"] = sorted(word.strip() for word in headers["vary"].split(","))
         body = result["body"]
+        if isinstance(body, str) and body.startswith("{"):  # the metadata API sends some documents as text
+            body = json.loads(body)
         body = _reduce_message(body) if isinstance(body, str) and result["status"] >= 400 else self.value(body)
         normal = {"status": result["status"], "headers": headers, "body": body}
         if "state" in result:

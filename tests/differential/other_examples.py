@@ -136,8 +136,8 @@ _LIMITS = dict.fromkeys((
     "injected_file_path_bytes",
 ), 5)  # fmt: skip
 _quota = partial(_admin, then=(Request("GET", _Q, version="2.35"),), undo=(Request("DELETE", _Q, user="admin"),))
-_PERIOD = {"start": "2100-01-01T00:00:00", "limit": "9", "marker": UNKNOWN}
-_END = {"end": "2100-02-01T00:00:00"}
+_PERIOD = {"start": "2000-01-01T00:00:00", "limit": "9", "marker": UNKNOWN}
+_END = {"end": "2000-02-01T00:00:00"}
 QUOTAS = (
     Example("GET /limits", query={"tenant_id": "<other project>"}, given=("grouped server",)),
     Example("GET /os-quota-sets/{id}", _Q, query=_USER, given=("grouped server",)),
@@ -157,7 +157,7 @@ QUOTAS = (
         "GET /os-simple-tenant-usage", "/os-simple-tenant-usage?start=<start>", given=("start", "server"),
         query={"detailed": "1"},
     ),
-    # Only a period in the future is free of the servers of earlier cases.
+    # Only a period in the past is free of the servers of earlier cases.
     _admin("GET /os-simple-tenant-usage", only=(), query=_END),
     _admin("GET /os-simple-tenant-usage", f"/os-simple-tenant-usage?end={_END['end']}", only=(), query=_PERIOD),
     Example(

@@ -26,8 +26,11 @@ class Session:
     def __init__(self, cloud):
         self.project = Project(cloud)
         self.names, self._made, self._used_kinds = dict(self.project.ids), set(), set()
+        self._given = ()
         self._remove_leftovers()
         self.ok("PUT", "/os-quota-sets/<project>", {"quota_set": {"gigabytes": -1}}, user="admin", service="volume")
+        for name in (name for name, recipe in RECIPES.items() if not recipe.kinds):
+            self[name]  # so that its id has this name in every case
         self._baseline = {name: set(kind.list(self.project)) for name, kind in KINDS.items()}
 
     def __getitem__(self, name):
@@ -42,8 +45,10 @@ class Session:
 
     def run(self, case):
         """Return the results of a case, and the names of the ids in them."""
-        if not self._made <= self._include_parts({*case.needs, *case.tolerated}):
+        is_reordered = "start" in case.given and case.given != self._given  # creation times count in such a case
+        if is_reordered or not self._made <= self._include_parts({*case.needs, *case.tolerated}):
             self.clean()
+        self._given = case.given
         self.names["new"] = f"n{uuid.uuid4().hex[:15]}"
         for name in case.needs:
             self[name]
