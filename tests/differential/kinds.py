@@ -38,6 +38,9 @@ class Kind:
         path = self.item.format(quote(str(id), safe=""), **project.ids)
         for host in resource.get("hosts", ()):  # of an aggregate
             project.ok("POST", f"{path}/action", {"remove_host": {"host": host}}, user="admin")
+        if resource.get("status") == "reserved":  # Nova leaves a volume so after some failures
+            reset = {"os-reset_status": {"status": "error", "attach_status": "detached"}}
+            project.ok("POST", f"/volumes/{id}/action", reset, user="admin", service="volume")
         project.send(Request("DELETE", path, None, self.version, "admin", self.service))
 
 

@@ -71,6 +71,8 @@ class _Normalizer:
             return {self.text(name): self.value(member, name) for name, member in value.items()}
         if isinstance(value, list):
             items = [self.value(item) for item in value]
+            if key == "tenant_usages":  # Nova keeps billing earlier projects for servers that it has deleted locally
+                return [item for item in items if item["tenant_id"] != "<hex>"]
             return sort(items) if key in _UNORDERED else items
         if isinstance(value, str):
             return self._string(value, key)
@@ -95,6 +97,8 @@ class _Normalizer:
         if key == "href" and "?" in text:
             url, _, query = text.partition("?")
             text = f"{url}?{urlencode(sorted(parse_qsl(query, keep_blank_values=True), key=lambda pair: pair[0]))}"
+            if "/os-hypervisors" in url:  # whose order is that of their first start
+                return self.text(text).replace("<hypervisor>", "<uuid>")
         return self.text(text)
 
     def result(self, result):

@@ -154,7 +154,7 @@ QUOTAS = (
         then=(Request("GET", _CLASS, version="2.35", user="admin"),), undo=(),
     ),
     _admin(
-        "GET /os-simple-tenant-usage", "/os-simple-tenant-usage?start=<start>", given=("start", "server"),
+        "GET /os-simple-tenant-usage", "/os-simple-tenant-usage?start=<start>", given=("start", "server", "middle"),
         query={"detailed": "1"},
     ),
     # Only a period in the past is free of the servers of earlier cases.
@@ -162,7 +162,7 @@ QUOTAS = (
     _admin("GET /os-simple-tenant-usage", f"/os-simple-tenant-usage?end={_END['end']}", only=(), query=_PERIOD),
     Example(
         "GET /os-simple-tenant-usage/{id}", "/os-simple-tenant-usage/<project>?start=<start>",
-        given=("start", "server"),
+        given=("start", "server", "middle"),
     ),
     Example(
         "GET /os-simple-tenant-usage/{id}", "/os-simple-tenant-usage/<other project>", only=(), query=_PERIOD | _END,

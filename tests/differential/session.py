@@ -186,7 +186,8 @@ def _may_leave_traces(case, request, response):
     """Tell whether a request may have changed something although it was refused."""
     if request.method != "GET" and case.label.endswith("in upper case"):  # Nova attaches a port, and returns 404
         return True
-    return "os-migrateLive" in case.label and response.status == 400 and "Invalid input" not in str(response.body)
+    is_late = response.status == 400 and "Invalid input for" not in str(response.body)
+    return is_late and ("os-migrateLive" in case.label or "<volume>" in case.definition)  # a record, or a reservation
 
 
 def _describe(response):

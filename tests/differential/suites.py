@@ -39,8 +39,8 @@ SUITES = {
 }
 
 
-UNRECORDABLE = ("device_name of length 255", "block_device_mapping repeated")
-"""Nova accepts these requests, and leaves a server or a reserved volume that cannot be deleted. Kilonova gives 400."""
+UNRECORDABLE = "device_name of length 255"
+"""Nova accepts such a server, cannot store its mapping, and then cannot delete it. Kilonova gives 400."""
 
 
 @cache
