@@ -61,7 +61,11 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("live") / "state", cloud_databases, config=pinned_servers.CONFIG) as made:
+    with start_cloud(
+        tmp_path_factory.mktemp("live") / "state",
+        cloud_databases,
+        config=pinned_servers.CONFIG.replace('"20b5"', '"20b5", "live_migratable": "yes"'),
+    ) as made:
         yield made
 
 

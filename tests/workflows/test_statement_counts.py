@@ -28,7 +28,7 @@ PLAIN: Final = Scenario(
 
 MAX_COUNTS: Final = {
     "a server with a port": (112, 15),
-    "create": (324, 48),
+    "create": (326, 48),
     "create without a host": (62, 6),
     "build_with_accelerators": (102, 16),
     "delete": (69, 13),

@@ -59,8 +59,8 @@ def test_the_volume_service_is_notified_when_a_snapshot_is_taken_or_merged(
     admin: ComputeClient, demo: ComputeClient, volume: str
 ) -> None:
     key = snapshot(admin, demo, volume)
-    made = admin.ok("POST", PATH, build_create_body(volume, key), status=200)
-    assert made == {"snapshot": {"id": key, "volumeId": volume}}
+    made = admin.ok("POST", PATH, build_create_body(volume, key, id="of-the-caller"), status=200)
+    assert made == {"snapshot": {"id": "of-the-caller", "volumeId": volume}}
     wait_until(lambda: get_snapshot_progress(admin, key) == ("creating", "90%"))
     reset(admin, key, "deleting")
     info = json.dumps({"volume_id": volume, "file_to_merge": "volume.1", "merge_target_file": "volume"}).decode()
