@@ -115,10 +115,11 @@ def format_addresses(server: Server, *, lean: bool) -> dict[str, list[dict[str, 
 
 
 def _addresses_getter(*, lean: bool) -> Getter:
-    """Return a getter for the addresses. They are empty until the server is built."""
+    """Return a getter for the addresses. They are empty until the server is built, and after its deletion."""
 
     def get(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
-        return {} if detail.server.vm_state == states.BUILDING else format_addresses(detail.server, lean=lean)
+        server = detail.server
+        return {} if server.deleted or server.vm_state == states.BUILDING else format_addresses(server, lean=lean)
 
     return get
 

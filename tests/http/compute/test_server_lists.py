@@ -107,9 +107,10 @@ def test_an_empty_launch_index_matches_every_server(admin: ComputeClient, fixed:
     assert listed(admin, "all_tenants=1&launch_index=7") == []
 
 
-def test_a_deleted_server_has_no_host_status(admin: ComputeClient, demo: ComputeClient) -> None:
-    server = boot(demo)["id"]
+def test_a_deleted_server_has_no_host_status_and_no_addresses(admin: ComputeClient, demo: ComputeClient) -> None:
+    server = boot(demo, networks="auto")["id"]
     path = f"/servers/detail?all_tenants=1&uuid={server}"
     assert [row["host_status"] for row in admin.at("2.16").get(path)["servers"]] == ["UP"]
     remove(demo, server)
-    assert [row["host_status"] for row in admin.at("2.16").get(f"{path}&deleted=true")["servers"]] == [""]
+    (deleted,) = admin.at("2.16").get(f"{path}&deleted=true")["servers"]
+    assert (deleted["host_status"], deleted["addresses"]) == ("", {})
