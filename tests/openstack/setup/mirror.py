@@ -7,6 +7,7 @@ import sys
 
 from keystoneauth1 import adapter
 
+from kilonova.compute.initial_data import FLAVORS
 from kilonova.embedded.images.bootstrap import DEFAULT_IMAGES, build_empty_qcow2
 from tests.openstack.setup.populate import ADMIN, ENDPOINTS, KEYSTONE, add_user, ensure, named
 
@@ -15,15 +16,6 @@ CATALOG = {name: ENDPOINTS[name] for name in ("glance", "neutron", "cinder")} | 
     "nova": ("compute", "http://controller:8774/v2.1"),
     "placement": ("placement", "http://controller:8778"),
 }
-FLAVORS = (  # id, name, vcpus, ram, disk
-    ("1", "m1.tiny", 1, 512, 1),
-    ("2", "m1.small", 1, 2048, 20),
-    ("3", "m1.medium", 2, 4096, 40),
-    ("4", "m1.large", 4, 8192, 80),
-    ("5", "m1.xlarge", 8, 16384, 160),
-    ("42", "m1.nano", 1, 192, 1),
-    ("84", "m1.micro", 1, 256, 1),
-)
 
 
 def connect(name, path=""):
@@ -93,7 +85,7 @@ def check_host(name):
 
 
 def flavors():
-    for flavor_id, name, vcpus, ram, disk in FLAVORS:
+    for name, flavor_id, ram, disk, vcpus in FLAVORS:
         named(connect("nova"), "flavor", name, id=flavor_id, vcpus=vcpus, ram=ram, disk=disk)
 
 
