@@ -27,6 +27,7 @@ import sqlalchemy as sa
 
 from kilonova.db import cell_schema
 from kilonova.sql.engine import Database
+from tests.chaos import history
 from tests.chaos.all_in_one import HOSTS, one_process
 from tests.chaos.random_user import BY_VOLUME_SERVICE, GONE, OWN_VOLUME, User
 from tests.deploy.deployment import HOSTS as HOSTS_OF_AGENT
@@ -55,6 +56,8 @@ def main(words: Sequence[str] | None = None) -> int:
         people = DeploymentUsers(made)
         people.settle_in(2 * HOSTS_OF_AGENT if arguments.services else HOSTS)
         wrong = run(people, arguments.kills, arguments.seed)
+        for line in history.describe(made, wrong):
+            print(line)
     for line in wrong:
         print(f"WRONG {line}")
     stuck, leaks = (sum(line.startswith(kinds) for line in wrong) for kinds in (_STUCK, _LEAKS))
