@@ -27,6 +27,7 @@ from tests.workflows.workflow_scenarios import BY_NAME, Scenario
 
 _MAX_FINDINGS = 5
 """The number of findings after which a test stops."""
+_OUTAGE_S = 10.0
 
 
 class Findings:
@@ -117,6 +118,13 @@ def _delete(cloud: Cloud, server: str) -> None:
     _work(cloud)
 
 
+def _delete_during_outage(cloud: Cloud, server: str) -> None:
+    assert cloud.process.timers is not None
+    cloud.away |= {"placement", "network", "volume", "images"}
+    cloud.process.timers.after(_OUTAGE_S, cloud.away.clear)
+    _delete(cloud, server)
+
+
 def _override(action: str, cloud: Cloud, server: str) -> None:
     request_action(cloud, server, action)
     _work(cloud)
@@ -133,6 +141,8 @@ TAKE_OVER: Final = Disturbance("taken over", _take_over, _assert_carried_out, of
 exits. Other services cannot reject its late requests, because they do not know about conductors."""
 DELETE: Final = Disturbance("deleted", _delete, _assert_deleted)
 """The owner deletes the server, and the deletion goes as far as it can before the scenario resumes."""
+DELETE_DURING_OUTAGE: Final = Disturbance("deleted during an outage", _delete_during_outage, _assert_deleted)
+"""Like DELETE, while the other services are briefly unreachable. Nothing may be left to the reconcilers."""
 
 
 def overrides_of(scenario: Scenario) -> list[Disturbance]:

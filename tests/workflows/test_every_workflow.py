@@ -10,9 +10,9 @@ import pytest
 from kilonova.compute.servers.actions import ACTIONS, CREATE, TASK_STATE_WORKFLOWS
 from kilonova.workflows.catalogue import WORKFLOWS
 from tests.workflows import fault_injection, transport_faults
-from tests.workflows.fault_injection import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
+from tests.workflows.fault_injection import DELETE, DELETE_DURING_OUTAGE, TAKE_OVER, disturb, failures_of, overrides_of
 from tests.workflows.harness import _flat
-from tests.workflows.workflow_scenarios import SCENARIOS, list_missing_scenarios
+from tests.workflows.workflow_scenarios import BY_NAME, SCENARIOS, list_missing_scenarios
 
 SAMPLE = 2
 """How many faults of each kind the integration tier injects into a scenario."""
@@ -76,6 +76,11 @@ def test_taken_over_by_another_conductor_anywhere(walk, scenario, most):
 )
 def test_deleted_anywhere(walk, scenario, most):
     assert disturb(walk, scenario, DELETE, most) > 0
+
+
+@cases([scenario for scenario in ONE_PER_WORKFLOW if scenario.has_server], sampled=[BY_NAME["confirmResize"]])
+def test_deleted_anywhere_during_an_outage(walk, scenario, most):
+    assert disturb(walk, scenario, DELETE_DURING_OUTAGE, most) > 0
 
 
 @cases([scenario for scenario in SCENARIOS if overrides_of(scenario)])

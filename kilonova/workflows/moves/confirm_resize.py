@@ -5,19 +5,20 @@ The deletion of a resized server does the same, with the step `DROP_ORIGINAL`.
 
 from __future__ import annotations
 
-from contextlib import suppress
+import logging
 from typing import Any, Final
 
 from kilonova.bus.guest_commands import DiscardGuestVersion, guest_discard
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
-from kilonova.core.errors import KilonovaError
+from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import group_hosts, migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import RequestBuilder
 from kilonova.workflows.engine.step import (
     NOTHING,
+    TRIES,
     AnyRun,
     AnyStep,
     Done,
@@ -32,6 +33,8 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import agent_commands
+
+LOG = logging.getLogger(__name__)
 
 _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.PAUSED}
 
@@ -95,8 +98,12 @@ def on_failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
     if migration is None:
         return None
     agent_commands.send_once(api, run, guest_discard, _make_discard_builder(migration), migration.source_compute)
-    with suppress(KilonovaError):  # else a reconciler releases it
+    try:
         _release(api, run, migration)
+    except KilonovaError as error:
+        if isinstance(error, Unavailable) and run.tries + 1 < TRIES:
+            raise  # the engine calls this handler again
+        LOG.warning("The allocations of migration %s are left to a reconciler: %s", migration.uuid, error.text)
     return _mark_confirmed(migration)
 
 
