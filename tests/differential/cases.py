@@ -32,6 +32,11 @@ class Request:
     service: str = "compute"
     headers: tuple[tuple[str, str], ...] = ()
 
+    @property
+    def action(self):
+        """The name of the action that the body requests, or None."""
+        return next(iter(self.body), None) if self.path.endswith("/action") and isinstance(self.body, dict) else None
+
     def but(self, **changes):
         return replace(self, **changes)
 

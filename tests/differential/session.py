@@ -14,6 +14,8 @@ HOST_RANKS = {"sim-0001": "1000", "sim-0002": "100"}
 """RAM weight multipliers, with which both schedulers prefer the hosts in the order of their names."""
 UNCHANGED = (400, 401, 403, 404, 405, 406, 410, 415)
 """Statuses after which the state is not read, to save time. A change would show in the next case."""
+UNRECORDED_ACTIONS = ("addFixedIp", "removeFixedIp")
+"""They start neither an instance action nor a task, so only the server's addresses show their end."""
 EVENT_TIMEOUT_S = 10
 
 
@@ -132,7 +134,7 @@ class Session:
         state = {}
         if "servers" in case.changes and (server := self._find_server(request, response)):
             state["action"] = self._wait_for_action(server, response)
-            if "FixedIp" in case.label and response.status == 202:  # which starts neither an action nor a task
+            if request.action in UNRECORDED_ACTIONS and response.status == 202:
                 read = partial(self.project.get, f"/servers/{server}/ips")
                 self.project.wait(read, lambda found: len(found["addresses"].get("private", ())) != 1, EVENT_TIMEOUT_S)
         unrelated = {self.names[name] for name in self._made - self._include_parts(set(case.needs))}
@@ -184,10 +186,10 @@ class Session:
 
 def _may_leave_traces(case, request, response):
     """Tell whether a request may have changed something although it was refused."""
-    if request.method != "GET" and case.label.endswith("in upper case"):  # Nova attaches a port, and returns 404
-        return True
+    if request.method != "GET" and any(name.isupper() for name in PLACEHOLDER.findall(request.path)):
+        return True  # Nova attaches a port, and returns 404
     is_late = response.status == 400 and "Invalid input for" not in str(response.body)
-    return is_late and ("os-migrateLive" in case.label or "<volume>" in case.definition)  # a record, or a reservation
+    return is_late and (request.action == "os-migrateLive" or "<volume>" in case.definition)  # a record, a reservation
 
 
 def _describe(response):
