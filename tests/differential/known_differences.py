@@ -102,7 +102,7 @@ KNOWN = (
         "404",
     ),
     Known(_UPPER_ID, "removeFloatingIp: <networked server> in upper case", "status", "409", "202"),
-    Known("A mapping whose `connection_info` is not JSON", r"\.connection_info (empty|outside|of length)", "state.*"),
+    Known("A mapping with an empty `connection_info`", r"\.connection_info empty", "state.*"),
     Known("`GET /v2/versions/v2.1`", "^GET /versions/{id}: valid under /v2", "body.version.*"),
     Known("`OPTIONS`, and an empty path segment", "^protocol (OPTIONS|GET /flavors//42)", "status", "200", "404"),
     Known(_NO_BODY, "", "headers.content-type", "application/json", "<missing>"),
@@ -139,9 +139,8 @@ KNOWN = (
     Known(_EVENTS, '^sequence .*"(rebuild|revertResize)"', "state.action.events", ".*compute_stop_instance.*"),
     Known(_EVENTS, "^evacuate from a host that is down @2.(67|95)", "state.action.events"),
     Known("A rebuild with `preserve_ephemeral`", "preserve_ephemeral = (True|'yes')", "state.*"),
-    Known(
-        "A mapping with an id that does not fit its `source_type`", r"v2\.1\.(volume|image)_id", "status", "202", "400"
-    ),
+    Known("A mapping with an id that does not fit its source", r"v2\.1\.(volume|image)_id", "status", "202", "400"),
+    Known("A mapping with a `connection_info`", r"\.connection_info (outside|of length)", "status", "202", "400"),
     Known("Power state of a suspended server", "suspend|^sequence", r".*\.OS-EXT-STS:power_state", "4", "7"),
     Known(
         "Properties of a snapshot",

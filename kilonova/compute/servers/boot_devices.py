@@ -59,6 +59,8 @@ def from_request(
     """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")
+    if any(entry.get("connection_info", "").strip() not in ("", "{}") for entry in legacy or modern or []):
+        raise DeviceInvalid(why="connection_info cannot be chosen: the volume service provides it.")
     root_name = block_device_mapping.get_root_device_name(image)
     requested = [block_device_mapping.from_legacy(entry, root_name) for entry in legacy or []]
     for entry in modern or []:
@@ -163,10 +165,11 @@ def _check_order(devices: list[BlockDevice]) -> None:
 
 
 def _check_source(entry: dict[str, Any]) -> None:
-    """Refuse a requested v2 mapping that names a resource of another kind than its source, which would be ignored."""
+    """Refuse a requested v2 mapping that names another resource than its source, which would be ignored."""
     for source in ("volume", "snapshot", "image"):
-        if f"{source}_id" in entry and entry.get("source_type") != source:
-            raise DeviceInvalid(why=f"{source}_id does not fit the source_type. Give the source's id as uuid.")
+        field = f"{source}_id"
+        if field in entry and (entry.get("source_type"), entry.get("uuid")) != (source, entry[field]):
+            raise DeviceInvalid(why=f"{field} does not fit source_type and uuid. Give the source's id as uuid.")
 
 
 def _check_names(devices: list[BlockDevice]) -> None:

@@ -147,6 +147,9 @@ LOCAL = {"source_type": "blank", "destination_type": "local"}
         (LOCAL | {"volume_size": 65, "guest_format": "swap"}, "swap"),
         ({"source_type": "blank", "destination_type": "volume", "volume_size": 1, "device_name": "/dev/vda"}, "vda"),
         ({"source_type": "image", "uuid": "nothing", "destination_type": "volume", "volume_size": 1}, "nothing"),
+        ({"source_type": "volume", "uuid": "one", "volume_id": "another"}, "volume_id"),
+        (LOCAL | {"volume_size": 1, "snapshot_id": "one"}, "snapshot_id"),
+        (LOCAL | {"volume_size": 1, "connection_info": '{"driver_volume_type": "iscsi"}'}, "connection_info"),
     ],
 )
 def test_disks_that_cannot_be_had_are_refused(
@@ -154,6 +157,13 @@ def test_disks_that_cannot_be_had_are_refused(
 ) -> None:
     body = request(demo, flavorRef=roomy, block_device_mapping_v2=[own_image(demo), device])
     assert named in demo.refused(400, "POST", "/servers", body)
+
+
+def test_a_mapping_may_repeat_its_uuid_and_have_an_empty_connection_info(demo: ComputeClient) -> None:
+    root = own_image(demo)
+    server = boot(demo, block_device_mapping_v2=[root | {"image_id": root["uuid"], "connection_info": "{}"}])
+    assert set(disks(demo, server["id"])) == {"vda"}
+    remove(demo, server["id"])
 
 
 @pytest.mark.parametrize(
