@@ -17,6 +17,7 @@ from tests.workflows.workflow_scenarios import BY_NAME, SCENARIOS, list_missing_
 SAMPLE = 2
 """How many faults of each kind the integration tier injects into a scenario."""
 ONE_PER_WORKFLOW = list({scenario.runs: scenario for scenario in reversed(SCENARIOS)}.values())
+OTHERS = [scenario for scenario in SCENARIOS if scenario not in ONE_PER_WORKFLOW]
 
 
 def cases(stories, *, fast=(), sampled=None):
@@ -54,7 +55,7 @@ def test_undisturbed(walk, scenario):
     assert bool(told.server) == scenario.has_server
 
 
-@cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
 def test_killed_anywhere(walk, scenario, most):
     assert fault_injection.kill(walk, scenario, most=most) > 0
 
@@ -89,7 +90,7 @@ def test_overridden_anywhere(walk, scenario, most):
         assert disturb(walk, scenario, other, most) > 0
 
 
-@cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
 def test_failing_at_each_step(walk, scenario, most):
     assert fault_injection.fail(walk, scenario, most) >= min(2, most or 2)
 

@@ -116,7 +116,7 @@ def test_a_server_without_a_group_costs_no_statement_about_groups(cloud: Cloud) 
     assert [text for text in statements.texts if "instance_group" in text] == []
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_boots_of_a_group_killed_anywhere_while_they_go_to_alternates_keep_apart(cloud: Cloud) -> None:
     hints = {"group": [server_group(cloud)]}
 

@@ -47,7 +47,7 @@ def test_a_hard_reboot_wins_over_a_command_that_the_agent_gets_after_it(cloud: C
     assert boots(cloud, uuid) == 2, "the command of the first order was carried out as well"
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_a_hard_reboot_over_a_pause_killed_anywhere_ends_active(cloud: Cloud) -> None:
     made: list[str] = []
     accepted: list[str] = []

@@ -82,7 +82,9 @@ def consistent(cloud: Cloud) -> dict[str, Server]:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("names", [(name,) for name in FILES] + [FILES[:4], FILES[3:]], ids="+".join)
+@pytest.mark.parametrize(
+    "names", [*(pytest.param((name,), marks=pytest.mark.full) for name in FILES), FILES[:4], FILES[3:]], ids="+".join
+)
 def test_a_database_of_an_older_moment(
     cloud: Cloud, history: Callable[[], dict[str, str]], names: tuple[str, ...]
 ) -> None:
