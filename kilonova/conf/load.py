@@ -1,7 +1,8 @@
 """Loads configuration files into an oslo.config object.
 
 Each application has an object of its own, because some groups have different options in Compute and in Placement. The
-global object of oslo.config is never used. Options that are read often are copied into frozen settings at start.
+global object of oslo.config is only for libraries that need it. Options that are read often are copied into frozen
+settings at start.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from kilonova.conf.nova_options import add_deprecated_names
 from kilonova.conf.review import review
 from kilonova.core import log
 
-__all__ = ["APPLICATIONS", "COMPUTE", "PLACEMENT", "ConfigError", "load"]
+__all__ = ["APPLICATIONS", "COMPUTE", "DRIVER_ALIASES", "PLACEMENT", "ConfigError", "load"]
 
-_DRIVER_ALIASES: Final = {
+DRIVER_ALIASES: Final = {
     "fake.FakeDriver": "simulated",
     "fake.FakeDriverWithoutFakeNodes": "simulated",
     "libvirt.driver.LibvirtDriver": "libvirt.LibvirtDriver",
@@ -68,8 +69,8 @@ def load(
         _override(conf, group or None, name, value)
     for key in keys:
         read_value(conf, key, assignments)
-    if application == "compute" and conf.compute_driver in _DRIVER_ALIASES:
-        conf.set_override("compute_driver", _DRIVER_ALIASES[conf.compute_driver])
+    if application == "compute" and conf.compute_driver in DRIVER_ALIASES:
+        conf.set_override("compute_driver", DRIVER_ALIASES[conf.compute_driver])
     if warn:
         review(conf, ()).log()
     return conf

@@ -28,6 +28,7 @@ from kilonova.virt.host import HostState
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.simulated.hardware import build_cells, build_devices
 from kilonova.virt.simulated.settings import SimulatedSettings
+from kilonova.wiring.drivers import find_factory
 
 _CONTROL: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
 
@@ -39,6 +40,7 @@ def check_settings(conf: Any, placement: Any, services: Collection[str], driver:
         (("api", "conductor"), lambda: compute.from_conf(conf)),
         (("api", "conductor"), lambda: PasswordCipher(conf.password_keys)),
         (("api", "conductor"), lambda: _check_notifications(conf)),
+        (("agent",), lambda: find_factory(driver)),
         (("agent",), lambda: _check_agent(conf, driver)),
         (("agent",), lambda: driver == "libvirt.LibvirtDriver" and LibvirtSettings.from_conf(conf)),
         (("api",), lambda: Policy(load_compute_rules(), conf)),

@@ -6,6 +6,7 @@ factory takes the configuration, a directory for the driver's state and the agen
 
 from __future__ import annotations
 
+import difflib
 import logging
 from collections.abc import Callable, Mapping
 from importlib import import_module
@@ -13,7 +14,7 @@ from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.conf.load import ConfigError
+from kilonova.conf.load import DRIVER_ALIASES, ConfigError
 from kilonova.core import public_api
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.driver import Driver, HypervisorUnreachable, Sources
@@ -73,7 +74,7 @@ BUILTIN_DRIVERS: Final[Mapping[str, Factory]] = {
 def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
     """Create the configured driver. Raises ConfigError if it is unknown or cannot be loaded or opened."""
     name = conf.compute_driver or "simulated"
-    factory = _find_factory(name)
+    factory = find_factory(name)
     try:
         return factory(conf, directory, sources)
     except KilonovaError:
@@ -83,10 +84,12 @@ def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
         raise ConfigError(f"[DEFAULT] compute_driver = {name} failed: {type(error).__name__}: {error}") from error
 
 
-def _find_factory(name: str) -> Factory:
+def find_factory(name: str) -> Factory:
+    """Return the factory that a value of `compute_driver` names, without calling it. Raises ConfigError."""
     if name in BUILTIN_DRIVERS:
         return BUILTIN_DRIVERS[name]
     installed = entry_points(group=ENTRY_POINTS)
+    similar = difflib.get_close_matches(name, [*BUILTIN_DRIVERS, *DRIVER_ALIASES], 1, 0.9)
     try:
         for entry in installed.select(name=name):
             return _require_callable(name, entry.load())
@@ -94,9 +97,8 @@ def _find_factory(name: str) -> Factory:
         if module:
             return _require_callable(name, getattr(import_module(module), attribute))
     except (ImportError, AttributeError) as error:
-        raise ConfigError(
-            f"[DEFAULT] compute_driver = {name} cannot be loaded: {error}. {_describe_choices(installed.names)}"
-        ) from error
+        cause = f"is no driver; did you mean {similar[0]}?" if similar else f"cannot be loaded: {error}."
+        raise ConfigError(f"[DEFAULT] compute_driver = {name} {cause} {_describe_choices(installed.names)}") from error
     raise ConfigError(f"[DEFAULT] compute_driver = {name} is no driver. {_describe_choices(installed.names)}")
 
 

@@ -76,7 +76,10 @@ def _review(files: list[Path], services: Collection[str]) -> Review:
     if not conf.compute_driver and any(finding.key.startswith("libvirt.") for finding in found.findings):
         driver = "libvirt.LibvirtDriver"
         found = review(conf, services, driver=driver)
-    problems = dict.fromkeys(check_settings(conf, placement, services, driver))
+    stopping = {finding.key for finding in found.findings if finding.result == "stops"}
+    problems = dict.fromkeys(
+        problem for problem in check_settings(conf, placement, services, driver) if problem.key not in stopping
+    )
     keys = {problem.key for problem in problems}
     others = (finding for finding in found.findings if finding.result != "applied" or finding.key not in keys)
     return Review((*others, *problems))

@@ -64,6 +64,7 @@ def check(tmp_path, monkeypatch, capsys):
         ('[pci]\nalias = {"name": "a", "vendorid": "1"}\nalias = {}', "did you mean vendor_id?"),
         ("[filter_scheduler]\nenabled_filters = RamFilter", "RamFilter"),
         ("[scheduler]\nrequest_filters = none", "none"),
+        ("[DEFAULT]\ncompute_driver = fake.FakeDrivr", "did you mean fake.FakeDriver?"),
         ("[simulated]\nhugepages = 2MB", "KiB:number"),
         ("[simulated]\npci_devices = tpu", "preset:number"),
         ("[simulated]\nfaults = spawn", "is not a fault"),
@@ -161,3 +162,8 @@ def test_the_terminal_shows_that_the_hypervisors_are_not_ready(caplog):
         all_in_one._start_agent(SlowAgent(), False)
     (line,) = _format_notices(caplog.records, ())
     assert line.startswith("Warning: The hypervisors are not all known after 30 seconds")
+
+
+def test_an_unsupported_driver_has_one_result(check):
+    code, problem = check("[DEFAULT]\ncompute_driver = ironic.IronicDriver")
+    assert (code, problem["result"]) == (2, "stops")

@@ -51,6 +51,7 @@ def test_a_driver_from_outside_is_an_entry_point_or_a_path(tmp_path: Path, name:
     [
         ("gold", "gold is no driver. There are libvirt.LibvirtDriver, simulated, tin"),
         ("zvm.ZVMDriver", "zvm.ZVMDriver cannot be loaded: .*There are libvirt.LibvirtDriver, simulated, tin"),
+        ("libvirt.LibvirtDrivr", "is no driver; did you mean libvirt.LibvirtDriver\\?"),
         ("a_hypervisor:lost", "cannot be loaded: .*lost"),
         ("a_hypervisor:number", "is a int, which makes no driver"),
         ("a_hypervisor:broken", "a_hypervisor:broken failed: KeyError: 'libvirt'"),
