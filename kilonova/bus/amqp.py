@@ -23,7 +23,7 @@ from amqp.exceptions import AccessRefused, AMQPError, NotAllowed
 from kombu.exceptions import KombuError
 from oslo_config import cfg
 
-from kilonova.bus import codec, transient_queues
+from kilonova.bus import codec, queue_manager, transient_queues
 from kilonova.bus.dispatcher import check_handlers, handle_message
 from kilonova.bus.interface import BrokerUnavailable, BrokerUnreachable, Handler, NoConsumer, RpcTimeout
 from kilonova.bus.rpc_method import Call, Rep, Req
@@ -54,6 +54,7 @@ RABBIT_DEFAULTS: Mapping[str, Any] = {
 
 _METHOD = "message"  # the only endpoint method; the RPC method's name is inside the message
 _DEFAULT_SERVER_NAME = "any"  # the library requires a name for servers without an address; it is never a target
+_PING = "rpc_ping_enabled"  # the library reads it from oslo.config's global object
 _PROBE_TOPIC = "nobody"
 _HANDLER_STOP_TIMEOUT = 30.0  # seconds
 _CONNECTION_CLOSE_TIMEOUT = 5.0  # closing a connection blocks while the broker is unreachable
@@ -166,6 +167,9 @@ class AmqpBus:
 
     def __init__(self, conf: cfg.ConfigOpts, url: str | None = None, *, for_clients: bool = False) -> None:
         options = build_messaging_options(conf, url)
+        queue_manager.configure(options, conf.state_path)
+        cfg.CONF.register_opts([option for _, rows in opts.list_opts() for option in rows if option.dest == _PING])
+        cfg.CONF.set_override(_PING, options[_PING])
         self._timeouts: dict[str, float] = {"short": conf.rpc_response_timeout, "long": conf.long_rpc_timeout}
         self._retries = _CLIENT_RETRIES if for_clients else None
         self._addresses, self._brokers = _parse_brokers(options)

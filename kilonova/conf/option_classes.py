@@ -35,6 +35,7 @@ LIBRARIES: Final[Mapping[str, str]] = {
             use_syslog""",
     "oslo.messaging": """
         DEFAULT: control_exchange executor_thread_pool_size rpc_ping_enabled
+        oslo_concurrency: lock_path
         oslo_messaging_kafka oslo_messaging_metrics oslo_messaging_rabbit oslo_messaging_tracing: *""",
     "oslo.policy": "oslo_policy: *",
 }
@@ -81,7 +82,7 @@ HARMLESS: Final[Mapping[str, str]] = {
         privsep privsep_* nova_sys_admin vif_plug_*_privileged: *""",
     "Kilonova needs no such file, lock or program": """
         DEFAULT: pybasedir tempdir web mkisofs_cmd timeout_nbd resize_fs_using_block_device
-        oslo_concurrency: *
+        oslo_concurrency: disable_process_locking
         os_brick: lock_path""",
     "only the command line names configuration files": "DEFAULT: config_file config_dir",
     "each process has its own caches, and heartbeats are in the database": """

@@ -26,7 +26,7 @@ from kilonova.core.log_file import DeferredHandler, LogFile
 LOG = logging.getLogger(__name__)
 
 _thread = threading.local()
-_process_service = "kilonova"
+_process_service: str | None = None
 _copies: dict[int, list[logging.LogRecord]] = {}
 _MAX_LENGTH: Final = 300  # characters
 
@@ -68,7 +68,7 @@ class LineFormatter(logging.Formatter):
         stamp = self._second
         if stamp[0] != second:
             stamp = self._second = (second, time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(second)))
-        service = getattr(_thread, "service", None) or _process_service
+        service = getattr(_thread, "service", None) or _process_service or "kilonova"
         head = (
             f"{stamp[1]}.{int(record.msecs):03d} {self._pid} {record.levelname} {service} {record.name} "
             f"[{_format_request_ids()}] "
@@ -114,6 +114,11 @@ def _create_record(name: str | None, *arguments: Any, **options: Any) -> logging
         for records in list(_copies.values()):
             records.append(record)
     return record
+
+
+def get_process_service() -> str | None:
+    """Return the name of the service that this process runs, such as `kilonova-api`; None in other commands."""
+    return _process_service
 
 
 def setup(conf: Any, service: str) -> None:

@@ -12,13 +12,22 @@ from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers
 
 _running = ExitStack()
+_BROKER_OPTIONS = """
+[oslo_messaging_rabbit]
+use_queue_manager = true
+processname = one-name-for-all
+rabbit_stream_fanout = true
+rabbit_transient_quorum_queue = true
+"""
+"""The options of kolla-ansible. Other deployments, such as that of `tests.chaos`, have the defaults."""
 
 
 @pytest.fixture(scope="session", params=["postgresql", pytest.param("mariadb", marks=pytest.mark.full)])
 def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     """The users of a deployment of two processes each, on each kind of database there is; the same for all tests."""
     with _running:
-        found = DeploymentUsers(_running.enter_context(deployment(request.param, tmp_path_factory.mktemp("deploy"))))
+        made = deployment(request.param, tmp_path_factory.mktemp("deploy"), more=_BROKER_OPTIONS)
+        found = DeploymentUsers(_running.enter_context(made))
         found.settle_in(2 * HOSTS)
         yield found
 

@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from oslo_config import cfg
 
-from kilonova.bus import amqp, calls
+from kilonova.bus import amqp, calls, queue_manager
 from kilonova.bus.amqp import AmqpBus, build_messaging_options
 from kilonova.bus.interface import BrokerUnreachable, NoConsumer, RpcTimeout
 from kilonova.conf.load import ConfigError, load
+from kilonova.core import log
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from tests.rabbitmq import remove_queues
 
@@ -43,6 +45,40 @@ def test_our_defaults_hold_and_what_the_operator_sets_wins(tmp_path: Path) -> No
 def test_reply_queues_are_durable_unless_other_options_rule_that_out(tmp_path: Path, text: str, durable: bool) -> None:
     made = options(tmp_path, f"[oslo_messaging_rabbit]\n{text}\n")
     assert made.oslo_messaging_rabbit.rabbit_transient_quorum_queue is durable
+
+
+@pytest.fixture
+def managed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    """A function that returns the options of a service's bus with the queue manager."""
+
+    def configure(service: str | None, text: str = "") -> Any:
+        monkeypatch.setattr(log, "_process_service", service)
+        made = options(tmp_path, f"[oslo_messaging_rabbit]\nuse_queue_manager = true\nhostname = {tmp_path}\n{text}")
+        queue_manager.configure(made, str(tmp_path))
+        return made.oslo_messaging_rabbit
+
+    yield configure
+    cfg.CONF.clear_override("lock_path", "oslo_concurrency")
+
+
+def test_processes_of_one_service_get_different_reply_queues(managed: Any, tmp_path: Path) -> None:
+    assert [managed("kilonova-api").processname for _ in range(2)] == ["kilonova-api"] * 2  # two cells, one process
+    assert cfg.CONF.oslo_concurrency.lock_path == str(tmp_path / "locks")
+    name, holder = queue_manager._reserve_name.__wrapped__(str(tmp_path), "kilonova-api")
+    holder.close()
+    assert name == "kilonova-api.2"
+    assert managed("kilonova-api", "processname = nova-api").processname == "nova-api"
+
+
+def test_a_command_does_not_use_the_queue_manager(managed: Any) -> None:
+    assert managed(None).use_queue_manager is False
+
+
+def test_the_queue_manager_needs_a_writable_lock_path(managed: Any, tmp_path: Path) -> None:
+    managed("kilonova-api", f"[oslo_concurrency]\nlock_path = {tmp_path}/own")
+    assert cfg.CONF.oslo_concurrency.lock_path == f"{tmp_path}/own"
+    with pytest.raises(ConfigError, match=r"lock_path cannot be used.*Not a directory"):
+        managed("kilonova-api", f"[oslo_concurrency]\nlock_path = {tmp_path}/kilonova.conf/locks")
 
 
 def test_a_cell_may_have_a_broker_of_its_own(tmp_path: Path) -> None:
@@ -87,6 +123,16 @@ def test_connecting_to_a_broker_needs_no_consumer(bus: AmqpBus) -> None:
     bus.connect()
     with pytest.raises(NoConsumer):
         bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
+
+
+def test_a_server_answers_pings_if_they_are_enabled(bus: AmqpBus, rabbit_url: str, tmp_path: Path) -> None:
+    (file := tmp_path / "kilonova.conf").write_text("[DEFAULT]\nrpc_ping_enabled = true\n")
+    pinged = AmqpBus(load([file], {"transport_url": rabbit_url}))
+    try:
+        pinged.serve("agent", {}, address="a1")
+        assert bus._client.prepare(topic="agent", server="a1").call({}, "oslo_rpc_server_ping") == "pong"
+    finally:
+        pinged.close()
 
 
 def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releases(
