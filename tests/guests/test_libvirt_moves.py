@@ -163,7 +163,9 @@ def test_disks_and_a_deleted_image_come_over_ssh(
 def test_neither_a_failed_evacuation_nor_the_returning_host_deletes_shared_disks(hosts: Hosts) -> None:
     with paired(hosts.driver(), shared=True) as pair:
         spec, driver = written(pair, hosts.guest()), pair.driver
+        assert driver.has_shared_files("two", spec.uuid)
         driver.start("two", spec, paused=True)
+        assert driver.has_shared_files("two", spec.uuid)  # the command may be repeated
         for _ in range(2):
             driver.remove("two", spec.uuid, ())
         assert (pair.remains("two"), pair.read("one", spec)) == ([], 1)

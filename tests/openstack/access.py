@@ -103,6 +103,7 @@ class User:
         login = session.Session(password, verify=os.environ["OS_CACERT"], timeout=PATIENCE)
         self.identity = Service(login, "identity")
         self.compute = Service(login, "compute", version=f"compute {format_version(VERSIONS.maximum)}")
+        self.compute_2_13 = Service(login, "compute", version="compute 2.13")
         self.placement = Service(login, "placement", version="placement 1.39")
         self.image = Service(login, "image", "/v2")
         self.network = Service(login, "network", "/v2.0")

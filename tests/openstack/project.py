@@ -204,9 +204,9 @@ class Server:
         self.project.await_volume(volume, status="available")
         wait_long(lambda: volume not in self.volumes)
 
-    def snapshot(self):
+    def snapshot(self, **metadata):
         """Return the id of a new, active image of the server."""
-        image = self.act("createImage", {"name": "snapshot"})["image_id"]
+        image = self.act("createImage", {"name": "snapshot", "metadata": metadata})["image_id"]
         self.project.images.add(image)
         wait_long(lambda: self.project.member.image.get(f"/images/{image}")["status"] == "active")
         return image

@@ -52,6 +52,21 @@ def test_an_evacuated_guest_has_its_volumes_and_the_failed_host_cleans_up(projec
     assert_no_leftovers(project)
 
 
+def test_an_evacuation_that_asks_for_the_local_disks_fails_without_shared_storage(project):
+    server, compute = project.boot(), project.admin.compute_2_13
+    source = server.host
+    with failed(project, source):
+        virsh(source, "destroy", f"kn-{server.id}")
+        compute.post(f"{server.path}/action", {"evacuate": {"onSharedStorage": True}})
+        wait_long(lambda: server.show()["status"] == "ERROR", explain=server.show)
+        assert "onSharedStorage is true, but" in server.show()["fault"]["message"]
+        assert server.host == source
+        compute.post(f"{server.path}/action", {"evacuate": {"onSharedStorage": False}})
+        wait_long(lambda: server.show()["status"] == "ACTIVE", explain=server.show)
+        assert server.booted().host == other_host(source)
+    assert_no_leftovers(project)
+
+
 @contextmanager
 def failed(project, host):
     """Kill a host's agent, and mark its service as down."""

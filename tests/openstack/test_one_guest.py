@@ -13,5 +13,6 @@ def test_a_member_boots_with_a_new_volume_and_user_data_writes_to_it(project):
     server = project.boot(user_data=b64encode(script).decode(), block_device_mapping_v2=disks)
 
     (volume,) = server.volumes
+    assert project.volume(volume)["name"] == f"{server.id}-blank-vol"
     assert server.read(server.disk_of(volume)) == "from-user-data"
     assert differences(project) == []

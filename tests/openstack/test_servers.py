@@ -60,7 +60,8 @@ def test_a_volume_keeps_its_bytes_through_extend_retype_and_detach(project):
 
 
 def test_a_snapshot_boots_with_the_bytes_of_its_server(project, server):
-    image = server.snapshot()
+    image = server.snapshot(min_disk="1")
+    assert project.member.image.get(f"/images/{image}")["min_disk"] == 1
     server.write("/mark", "later")
     project.volumes.update(server.volumes)  # Cinder keeps a volume that has snapshots
     assert project.boot(imageRef=image).read("/mark") == "kept"
