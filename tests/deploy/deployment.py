@@ -279,7 +279,7 @@ def deployment(
         if cells:
             _with_cells(made, transports)
         else:
-            (services or _with_two_of_each)(made)
+            (services or add_two_of_each)(made)
         for process in made.processes.values():  # at once, as after a power cut
             process.start()
         for process in made.processes.values():
@@ -311,7 +311,7 @@ def _peers(made: Deployment) -> Iterator[Process]:
         yield peers_.placement(directory, made.url("placement"), made.ports.placement, identity)
 
 
-def _with_two_of_each(made: Deployment) -> None:
+def add_two_of_each(made: Deployment) -> None:
     made.add("embedded", "embedded")
     for number in (1, 2):
         if "placement" not in made.peers:

@@ -50,14 +50,14 @@ def server(tmp_path_factory):
 def configured(server, tmp_path):
     url, authority = server
 
-    def configure(*groups, tls=f"cafile = {authority}"):
+    def configure(*groups, tls=f"cafile = {authority}", more=""):
         """Each of the groups has a user of the group's name."""
         login = f"auth_type = v3password\nauth_url = {url}/v3\npassword = x\nuser_domain_id = default\n{tls}\n"
         text = "".join(f"[{group}]\nusername = {group}\n{login}" for group in groups)
         for group in {"neutron", "cinder", "placement", "glance"}:
             text += f"[{group}]\nendpoint_{'template' if group == 'cinder' else 'override'} = {url}\n"
             text += "" if group in groups else f"cafile = {authority}\n"
-        (tmp_path / "kilonova.conf").write_text(text)
+        (tmp_path / "kilonova.conf").write_text(text + more)
         return ServiceUsers(load([tmp_path / "kilonova.conf"], warn=False))
 
     return configure
@@ -67,6 +67,12 @@ def configured(server, tmp_path):
 def test_a_group_with_credentials_uses_them_and_sends_the_service_token_of_service_user(configured, group):
     users = configured(group, "service_user", "keystone_authtoken")
     assert users.create_client(group).get("/") == [group, "service_user"]
+
+
+@pytest.mark.parametrize("section", ["keystone_authtoken", "login"])
+def test_a_group_can_name_the_section_with_its_credentials(configured, section):
+    users = configured("service_user", section, more=f"[cinder]\nauth_section = {section}\n")
+    assert users.create_client("cinder").get("/") == [section, "service_user"]
 
 
 @pytest.mark.parametrize("groups", [("service_user", "keystone_authtoken"), ("keystone_authtoken",)])
