@@ -56,6 +56,11 @@ class Rows:
         self.key = key
         self._usage = usage
         self._insert = sa.insert(table)
+        self._lengths = {
+            column.name: column.type.length
+            for column in table.columns
+            if isinstance(column.type, sa.String) and column.type.length
+        }
 
     def get(self, connection: Connection, key: str, *, lock: bool = False) -> Row | None:
         """Return the row with this key, or None. With `lock`, lock the row until the transaction ends."""
@@ -87,6 +92,8 @@ class Rows:
 
     def insert(self, connection: Connection, values: Mapping[str, Any]) -> None:
         """Insert a row. Raises Duplicate if it violates a primary key or unique constraint."""
+        if any(len(str(values.get(name) or "")) > length for name, length in self._lengths.items()):
+            raise Unstorable  # SQLite would store it, unlike the other databases
         run(connection, self._insert, values)
         if self._usage is not None:
             self._usage.add(connection, self.table, [values])
@@ -179,7 +186,8 @@ def _parse_value(name: str, kind: sa.types.TypeEngine[Any], text: str) -> Any:
             raise BadFilter(name=name, value=text)
         return text.lower() in ("true", "1")
     if isinstance(kind, sa.Integer):
-        if not (text.isascii() and text.removeprefix("-").isdigit() and len(text) < 12):
+        is_number = text.isascii() and text.removeprefix("-").isdigit() and len(text) < 12
+        if not is_number or not (isinstance(kind, sa.BigInteger) or -(2**31) <= int(text) < 2**31):
             raise BadFilter(name=name, value=text)
         return int(text)
     return text

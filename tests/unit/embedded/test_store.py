@@ -79,8 +79,9 @@ def test_query_arguments_become_conditions_of_the_columns_type() -> None:
     }
     with pytest.raises(BadFilter):
         THINGS.parse_filters({"flag": "perhaps"})
-    with pytest.raises(BadFilter):
-        THINGS.parse_filters({"number": "many"})
+    for number in ("many", str(2**31), str(-(2**31) - 1)):
+        with pytest.raises(BadFilter):
+            THINGS.parse_filters({"number": number})
 
 
 ROWS = [{"id": key, "number": number} for key, number in (("a", 2), ("b", None), ("c", 1), ("d", 2))]
@@ -108,8 +109,15 @@ def test_pages_follow_each_other_without_gap_or_overlap() -> None:
         paginate(ROWS, sort=(("id", "asc"),), marker="z")
 
 
+def test_a_text_that_exceeds_its_column_is_refused_on_every_database(database: Database) -> None:
+    with database.write() as connection:
+        THINGS.insert(connection, {"id": "i" * 36, "number": None, "flag": None})
+        with pytest.raises(Unstorable):
+            THINGS.insert(connection, {"id": "i" * 37, "number": None, "flag": None})
+
+
 @pytest.mark.integration
 def test_a_value_that_the_database_cannot_keep_is_refused(shared: DatabasePool) -> None:
     database = shared.empty("postgresql", "things", metadata)
     with pytest.raises(Unstorable, match="A value is too long"), database.write() as connection:
-        THINGS.insert(connection, {"id": "i" * 37, "number": None, "flag": None})
+        THINGS.insert(connection, {"id": "i", "number": 2**31, "flag": None})
