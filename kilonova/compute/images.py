@@ -46,6 +46,12 @@ class ImageUnusable(Invalid):
     code, message = "image_unusable", "Image {image} {why}."
 
 
+class OffsetUnsupported(Invalid):
+    """A list of images was requested with an offset, which Glance does not have."""
+
+    code, message = "offset_unsupported", "Images cannot be listed from an offset. Use marker."
+
+
 class FlavorTooSmall(Invalid):
     """The image needs more memory or disk than the flavor has."""
 
@@ -94,8 +100,10 @@ def delete(api: ApiContext, ctx: Context, image_id: str) -> None:
 def list_records(api: ApiContext, ctx: Context, filters: Mapping[str, Any], limit: int) -> list[dict[str, Any]]:
     """List the Glance images that match the filters.
 
-    filters: the names in FILTERS, `property-NAME`, and `marker` for pagination.
+    filters: the names in FILTERS, `property-NAME`, and `marker` for pagination. Raises OffsetUnsupported.
     """
+    if filters.get("offset"):
+        raise OffsetUnsupported
     query: dict[str, Any] = {}
     for name, value in filters.items():
         if name in FILTERS:

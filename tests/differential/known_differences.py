@@ -124,7 +124,7 @@ KNOWN = (
     Known(_IGNORED, "remote_console.protocol = 'serial'", "status", "200", "400"),
     Known(_IGNORED, r"^GET /os-migrations: \?hidden", "status", "200", "400"),
     Known(_IGNORED, "v2.1.destination_type absent", "status", "202", "400"),
-    Known(_IGNORED, r"^GET /images.*: \?min(Ram|Disk)", "status", "200", "400"),
+    Known(_IGNORED, r"^GET /images.*: \?(minRam|minDisk|offset)", "status", "200", "400"),
     Known(_IGNORED, "security_group_rule.(from|to)_port as a fraction", "status", "200", "400"),
     Known(_IGNORED, "unshelve: (availability_zone|host) empty", "status", "202", "400"),
     Known(_EARLY, "addFixedIp: networkId (unknown|as a number)", "status", "202", "400"),

@@ -173,7 +173,7 @@ QUOTAS = (
 _I, _G = "/images/<own image>", "/os-security-groups/<security group>"
 _IMAGE_FILTERS = {
     "limit": "9", "marker": UNKNOWN, "name": "own", "status": "ACTIVE", "changes-since": "2100-01-01T00:00:00Z",
-    "server": UNKNOWN, "type": "snapshot", "minRam": "32", "minDisk": "1",
+    "server": UNKNOWN, "type": "snapshot", "minRam": "32", "minDisk": "1", "offset": "1", "page_size": "1",
 }  # fmt: skip
 _image = partial(Example, changes=("images",))
 _security = partial(Example, changes=("security groups",))

@@ -100,3 +100,8 @@ def test_nobody_boots_with_a_kernel_or_ramdisk_that_they_cannot_see(demo: Comput
     ):
         assert "names the ramdisk" in demo.refused(400, "POST", path, body)
     delete(demo, server)
+
+
+def test_a_list_refuses_an_offset(demo: ComputeClient) -> None:
+    assert "Use marker" in demo.refused(400, "GET", "/images?offset=1")
+    assert demo.get("/images?page_size=1") == demo.get("/images")

@@ -23,7 +23,8 @@ _STATUS = {
 }  # fmt: skip
 _PROGRESS = {"queued": 25, "saving": 50, "active": 100}
 
-LIST = Query((Param("limit", POSINT), MARKER, *(Param(name) for name in images.FILTERS)), open=True)
+_NUMBERS = ("limit", "offset", "page_size")  # page_size, Nova's batch size for Glance, changes no response
+LIST = Query((*(Param(name, POSINT) for name in _NUMBERS), MARKER, *map(Param, images.FILTERS)), open=True)
 NO_QUERY = Query(open=True)
 
 
