@@ -30,7 +30,8 @@ def configure(options: Any, state_path: str) -> None:
     """
     if not options[_RABBIT].use_queue_manager:
         return
-    if (service := log.get_process_service()) is None:  # a command, whose files could block a service of another user
+    if (service := log.get_process_service()) is None:
+        # An operator's command may run as root. A service could then not write to the queue manager's files.
         options.set_override("use_queue_manager", False, _RABBIT)
         return
     locks = Path(lockutils.get_lock_path(options) or Path(state_path, "locks"))

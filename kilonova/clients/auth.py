@@ -123,7 +123,8 @@ def has_credentials(conf: Any, group: str) -> bool:
     from keystoneauth1 import loading
 
     loading.register_auth_conf_options(conf, group)
-    return bool(conf[group].auth_section or conf[group].auth_type)  # a group with a section has no auth_type
+    # keystoneauth does not register auth_type in a group that has auth_section, so the order matters.
+    return bool(conf[group].auth_section or conf[group].auth_type)
 
 
 def load_service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> ServiceTokens:

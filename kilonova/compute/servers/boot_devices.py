@@ -165,7 +165,7 @@ def _check_order(devices: list[BlockDevice]) -> None:
 
 
 def _check_source(entry: dict[str, Any]) -> None:
-    """Refuse a requested v2 mapping that names another resource than its source, which would be ignored."""
+    """Refuse a v2 mapping whose `volume_id`, `snapshot_id` or `image_id` contradicts `source_type` and `uuid`."""
     for source in ("volume", "snapshot", "image"):
         field = f"{source}_id"
         if field in entry and (entry.get("source_type"), entry.get("uuid")) != (source, entry[field]):
