@@ -25,7 +25,7 @@ FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds cover
 	$(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 # oslo.service imports yappi only together with eventlet, and yappi has no wheel for Python 3.15.
-TEST_PACKAGES := --group build --group test --extra postgresql --extra mysql --extra pytest --extra rabbitmq --no-emit-package yappi
+TEST_PACKAGES := --group build --group test --extra postgresql --extra mysql --extra pytest --extra rabbitmq --extra tracing --no-emit-package yappi
 export UV_CUSTOM_COMPILE_COMMAND := make lock
 # Many container images set this. Tests start hundreds of processes, and each would compile all modules again.
 unexport PYTHONDONTWRITEBYTECODE
