@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, NamedTuple, Protocol
 
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import cell_mappings
@@ -44,9 +44,14 @@ class Cell:
 class Cells:
     """The cells of the registry, with their databases open."""
 
-    def __init__(self, api: Database, open_database: Callable[[str], Database] = Database) -> None:
+    def __init__(
+        self,
+        api: Database,
+        open_database: Callable[[str], Database] = Database,
+        read_registry: Callable[[Database], Iterable[Any]] = cell_mappings.list_all,
+    ) -> None:
         self.api = api
-        self._open = open_database
+        self._open, self._read_registry = open_database, read_registry
         self._lock = threading.Lock()
         self._cells: dict[str, Cell] = {}
         self._addresses: dict[str, str] = {}
@@ -56,7 +61,7 @@ class Cells:
         """Reload the cell registry. Open databases are reused unless their cell's URL has changed."""
         with self._lock:
             cells = dict(self._cells)
-            for row in cell_mappings.list_all(self.api):
+            for row in self._read_registry(self.api):
                 old, address = cells.get(row.uuid), row.database_connection
                 url_changed = self._addresses.get(row.uuid) != address
                 database = old.database if old and not url_changed else self._open(address)
@@ -95,3 +100,15 @@ class Cells:
         for cell in self._cells.values():
             cell.database.dispose()
         self.api.dispose()
+
+
+class _LocalCellRow(NamedTuple):
+    uuid: str = "local"
+    name: str = "local"
+    disabled: bool = False
+    database_connection: str = ""
+
+
+def wrap_local_cell(database: Database) -> Cells:
+    """Return one cell's database as `Cells`, for a process without the API database. It must not use `api`."""
+    return Cells(database, lambda _url: database, lambda _api: [_LocalCellRow()])
