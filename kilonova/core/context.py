@@ -6,7 +6,7 @@ from typing import Any
 
 from oslo_context import context as oslo
 
-from kilonova.core import ids
+from kilonova.core import ids, tracing
 
 
 class Context(oslo.RequestContext):  # type: ignore[misc]
@@ -14,7 +14,11 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
 
     `http.policy` sets `is_admin` by the policy rule `context_is_admin`; clients cannot set it. Messages on the bus
     carry the dictionary of `to_message`.
+
+    traceparent: the span that sent the message or started the workflow, if the request is traced.
     """
+
+    traceparent: str | None = None
 
     def __init__(self, *, request_id: str | None = None, **values: Any) -> None:
         """Create a context. A request id is generated unless `request_id` is given."""
@@ -22,7 +26,7 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
 
     def to_message(self) -> dict[str, Any]:
         """Return the context as a dictionary for other services, without the token."""
-        return {
+        message = {
             "user_id": self.user_id,
             "project_id": self.project_id,
             "user_domain_id": self.user_domain_id,
@@ -34,6 +38,9 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
             "request_id": self.request_id,
             "global_request_id": self.global_request_id,
         }
+        if (traceparent := tracing.get_traceparent(self.traceparent)) is not None:
+            message["traceparent"] = traceparent
+        return message
 
     def with_token(self, token: str | None) -> Context:
         """Return a copy of the context with a user's token."""
@@ -59,7 +66,9 @@ def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
             "global_request_id",
         )
     }
-    return Context(overwrite=overwrite, **values)
+    ctx = Context(overwrite=overwrite, **values)
+    ctx.traceparent = message.get("traceparent")
+    return ctx
 
 
 def service_context(*, overwrite: bool = True) -> Context:
