@@ -14,7 +14,7 @@ from kilonova.agent.claims import NO_FREE_RESOURCES, FreeResources
 from kilonova.agent.hardware import get_cpu_sets
 from kilonova.agent.provider_config import ProviderConfigInvalid, find_config
 from kilonova.agent.settings import AgentSettings
-from kilonova.bus.calls import HostReport
+from kilonova.bus.resource_reports import HostReport
 from kilonova.core import json
 from kilonova.core.errors import Invalid
 from kilonova.core.pci.devices import AssignableDevice

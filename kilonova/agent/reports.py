@@ -2,7 +2,7 @@
 
 All hosts are reported at the first start, and later only changed hosts: a hash of each host's last accepted report is
 stored across restarts. A message has at most 500 hosts, and one heartbeat covers all hosts of an agent process.
-Placement is updated by `resource_tracker`, not here.
+So does one message with metrics. Placement is updated by `resource_tracker`, not here.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ from datetime import timedelta
 
 from kilonova.agent import inventory
 from kilonova.agent.claims import NO_FREE_RESOURCES, Claims, FreeResources
+from kilonova.agent.cpu_monitor import CpuMonitor
 from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import calls
-from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
+from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply
 from kilonova.bus.interface import Bus
+from kilonova.bus.resource_reports import HostReport, HostReports
 from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkewMonitor
 from kilonova.core.liveness import SERVICE_VERSION
@@ -57,6 +59,7 @@ class Reporter:
         self._agent, self._epoch, self._bus, self._state, self._settings = agent, epoch, bus, state, settings
         self._inventory, self._claims = need(driver, Inventory), claims
         self._driver = driver
+        self._monitor = CpuMonitor(driver) if settings.compute_monitors else None
         self._unreachable = frozenset[str]()  # hosts whose hypervisor was unreachable at the last heartbeat
         self._sending = threading.Lock()
         self._fingerprints = state.get_fingerprints("report")
@@ -132,6 +135,16 @@ class Reporter:
             if result is not None:
                 yield result
 
+    def report_metrics(self, hosts: Sequence[str]) -> None:
+        """Measure these hosts and send their metrics in one message. Does nothing without `compute_monitors`."""
+        if self._monitor is None:
+            return
+        with self._sending:
+            omitted = self._muted | self._unreachable
+            metrics = self._monitor.measure(host for host in hosts if host not in omitted)
+            if metrics.values:
+                self._bus.call(calls.host_reports, HostReports(self._agent, self._epoch, SERVICE_VERSION, (), metrics))
+
     def _build_batch(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
         omitted = self._muted | {host for host in self._unreachable if host in self._fingerprints}
         hosts = [host for host in hosts if host not in omitted]
@@ -147,7 +160,8 @@ class Reporter:
             if not always and self._computed.get(host) == (state, used, free, self._fingerprints.get(host)):
                 continue
             record = inventory.build_host_report(self._inventory.identity(host), state, used, self._settings, free)
-            fingerprint = inventory.fingerprint_report(record)
+            # Without monitors the report must be sent again, because it removes the stored metrics.
+            fingerprint = inventory.fingerprint_report(record) + (b"" if self._monitor is None else b"metrics")
             self._computed[host] = state, used, free, fingerprint
             if always or self._fingerprints.get(host) != fingerprint:
                 batch.append((record, fingerprint))
@@ -155,7 +169,8 @@ class Reporter:
 
     def _send(self, batch: Iterable[tuple[HostReport, bytes]]) -> ReportResult:
         fingerprints = {record.host: fingerprint for record, fingerprint in batch}
-        message = HostReports(self._agent, self._epoch, SERVICE_VERSION, tuple(record for record, _ in batch))
+        metrics = None if self._monitor is None else self._monitor.get_latest(fingerprints)
+        message = HostReports(self._agent, self._epoch, SERVICE_VERSION, tuple(record for record, _ in batch), metrics)
         response = self._bus.call(calls.host_reports, message)
         accepted = {host: fingerprint for host, fingerprint in fingerprints.items() if host not in response.refused}
         self._refused = (self._refused - fingerprints.keys()) | set(response.refused)

@@ -300,6 +300,8 @@ class Agent:
             try:
                 self._tracker.update([host])  # each guest adds to `HostState.overhead_mb`
                 self._apply_results(self._reporter.report_changed())
+                if seeded_random.is_seeded():
+                    self._reporter.report_metrics([host])
             except KilonovaError as error:
                 LOG.debug("Failed to report the usage of %s; will retry at the next heartbeat: %s", host, error.text)
 
@@ -355,6 +357,7 @@ class Agent:
         return None
 
     def _register_hosts(self) -> None:
+        self._reporter.report_metrics(self._hosts)  # first, so that no new host is registered without metrics
         first, others = self._hosts[:FIRST_BATCH_SIZE], self._hosts[FIRST_BATCH_SIZE:]
         self._apply_results(self._reporter.report(first))
         if not self._tracker.first_done.is_set():
@@ -388,10 +391,11 @@ class Agent:
                 LOG.error("Host %s was refused: it has another node uuid on record, or another agent serves it", host)
 
     def _update_resources(self) -> float | None:
-        """Send any changes in the hosts' resources to the conductor and to Placement."""
+        """Send any changes in the hosts' resources to the conductor and to Placement, and new metrics."""
         if self._registered.is_set():
             self._apply_results(self._reporter.report(self._hosts))
             self._tracker.update(self._hosts)
+            self._reporter.report_metrics(self._hosts)
         return None
 
     def _compare(self) -> float | None:

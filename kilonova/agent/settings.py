@@ -20,6 +20,7 @@ from kilonova.core.pci.devices import DeviceSpec, parse_specs
 LOG = logging.getLogger(__name__)
 
 _RATIOS: Final = ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocation_ratio")
+_CPU_MONITOR_NAMES: Final = ("cpu.virt_driver", "virt_driver")  # as in Nova, the namespace `cpu` is the default
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +66,7 @@ class AgentSettings:
     shutdown_timeout: int = option("DEFAULT.shutdown_timeout")
     max_disk_devices_to_attach: int = option("compute.max_disk_devices_to_attach")
     report_only: bool = option("reconcilers.report_only")
+    compute_monitors: tuple[str, ...] = option("DEFAULT.compute_monitors")
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:
@@ -74,6 +76,9 @@ class AgentSettings:
         """
         if conf.compute.max_disk_devices_to_attach == 0:
             raise ConfigError("[compute] max_disk_devices_to_attach must not be 0: set -1 for no limit.")
+        for monitor in conf.compute_monitors:
+            if monitor.removeprefix("nova.compute.monitors.") not in _CPU_MONITOR_NAMES:
+                raise ConfigError(f"[DEFAULT] compute_monitors has {monitor!r}: the only monitor is cpu.virt_driver.")
         ratios = {name: getattr(conf, name) or None for name in _RATIOS}
         devices, proxies = parse_specs(conf.pci.device_spec), get_proxy_urls(conf)
         configs, pages = _load_provider_configs(conf), parse_entries(conf.reserved_huge_pages or ())

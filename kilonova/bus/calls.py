@@ -17,6 +17,7 @@ from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.resource_reports import HostReports
 from kilonova.bus.rpc_method import Call
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
@@ -135,45 +136,6 @@ class Connector(msgspec.Struct, frozen=True):
 
     properties: dict[str, Any]
     share_address: str | None = None
-
-
-class HostReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An agent's report of one hypervisor's resources, sent only if they changed since the last report.
-
-    numa_topology, pci_stats: serialized by `core.numa.serialization` and `core.pci.pools`; None if the host has none.
-    """
-
-    host: str
-    node: str
-    uuid: str
-    hypervisor_type: str
-    hypervisor_version: int
-    vcpus: int
-    memory_mb: int
-    local_gb: int
-    host_ip: str | None = None
-    cpu_info: dict[str, Any] = {}
-    vcpus_used: int = 0
-    memory_mb_used: int = 0
-    local_gb_used: int = 0
-    running_vms: int = 0
-    disk_available_least: int | None = None
-    supported_instances: tuple[tuple[str, str, str], ...] = ()
-    stats: dict[str, Any] = {}
-    cpu_allocation_ratio: float = 4.0
-    ram_allocation_ratio: float = 1.0
-    disk_allocation_ratio: float = 1.0
-    numa_topology: str | None = None
-    pci_stats: str | None = None
-
-
-class HostReports(msgspec.Struct, frozen=True):
-    """A batch of up to 500 hosts' resource reports from one agent. epoch: increases each time the agent starts."""
-
-    agent: str
-    epoch: int
-    version: int
-    reports: tuple[HostReport, ...]
 
 
 class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):

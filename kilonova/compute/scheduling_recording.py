@@ -67,7 +67,7 @@ def record(api: ApiContext, limit: int) -> Recording:
     hosts: list[HostRow] = []
     for cell, reachable in read_each(api, lambda _connection: True):
         if reachable:
-            heartbeats = host_states.get_agent_heartbeats(cell.database)
+            heartbeats = host_states.get_agent_activity(cell.database).heartbeats
             hosts += [_inline_heartbeat(row, heartbeats) for row in host_states.list_hosts(cell.database, cell.uuid)]
     traits = _get_hosts_by_trait(api, recent)
     aggregates = host_states.load_aggregates(api.cells.api)

@@ -1,4 +1,4 @@
-"""Handlers for agents' reports: heartbeats, host records, guest state changes and live migration progress.
+"""Handlers for agents' reports: heartbeats, host records, metrics, guest state changes and live migration progress.
 
 A new host gets a service row and a compute node row, and is mapped to this cell if discovery is automatic. The
 scheduler is notified of every change. This module must not depend on how agents or drivers work.
@@ -14,14 +14,15 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.bus import calls
-from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostReport, HostReports, HostsChanged
+from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostsChanged
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import ProgressReport, migration_progress
+from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
 from kilonova.conductor import guest_power_events
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
-from kilonova.db.queries import hosts, migrations, servers
+from kilonova.db.queries import host_metrics, hosts, migrations, servers
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)
@@ -131,8 +132,16 @@ class AgentReports:
                 servers.update(connection, migration.instance_uuid, {"progress": amounts.percent}, tasks=("migrating",))
             migrations.update(connection, message.migration, values, statuses=order[: order.index(status) + 1])
 
+    def _receive_metrics(self, agent: str, metrics: HostMetrics) -> None:
+        """Store a new measurement of an agent's hosts. Hosts that the agent has not registered are left out."""
+        nodes = [node for node in host_metrics.list_nodes(self._cell, agent) if node.host in metrics.values]
+        host_metrics.store(self._cell, agent, {node.host: _to_metrics_column(metrics, node.host) for node in nodes})
+
     def _handle_host_reports(self, _ctx: Context, message: HostReports) -> HeartbeatReply:
-        nodes = [to_node_row(report) for report in message.reports]
+        if message.metrics is not None and not message.reports:
+            self._receive_metrics(message.agent, message.metrics)
+            return HeartbeatReply()
+        nodes = [to_node_row(report, message.metrics) for report in message.reports]
         result = hosts.register(
             self._cell,
             message.agent,
@@ -171,12 +180,17 @@ class AgentReports:
                 LOG.debug("No scheduler to notify of %s changed hosts: %s", len(names), error.text)
 
 
-def to_node_row(report: HostReport) -> dict[str, Any]:
+def _to_metrics_column(metrics: HostMetrics | None, host: str) -> str:
+    return "[]" if metrics is None else json.dump_str(metrics.list_for_host(host))
+
+
+def to_node_row(report: HostReport, metrics: HostMetrics | None = None) -> dict[str, Any]:
     """Convert an agent's report of a host's resources to a row of the table compute_nodes."""
     row = msgspec.structs.asdict(report)
     row["hypervisor_hostname"] = row.pop("node")
     for name in ("cpu_info", "supported_instances", "stats"):
         row[name] = json.dump_str(row[name])
+    row["metrics"] = _to_metrics_column(metrics, report.host)
     row["free_ram_mb"] = report.memory_mb - report.memory_mb_used
     row["free_disk_gb"] = report.local_gb - report.local_gb_used
     return row

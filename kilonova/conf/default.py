@@ -211,6 +211,11 @@ OPTS = (
     cfg.IntOpt("service_down_time", default=60, help="Seconds without a heartbeat after which a service is down."),
     cfg.BoolOpt("enable_new_services", default=True, help="Whether a new compute service starts enabled."),
     cfg.IntOpt("long_rpc_timeout", default=1800, help="Timeout in seconds for long RPC calls, which transfer data."),
+    cfg.ListOpt(
+        "compute_monitors",
+        default=[],
+        help="Monitors whose metrics hosts report at each update_resources_interval. The only one is cpu.virt_driver.",
+    ),
     cfg.IntOpt(
         "update_resources_interval",
         default=0,

@@ -19,6 +19,14 @@ OPTS = (
         help="PCI cards of each simulated host, as preset:count. Presets: gpu (10de:20b5), nvme (144d:a80a), nic "
         "(8086:1572 with four virtual functions 8086:154c). Guests get the devices that [pci] device_spec offers.",
     ),
+    cfg.IntOpt(
+        "guest_cpu_load", default=50, min=0, max=100,
+        help="Percentage of the time that each vCPU of a running simulated guest is busy, for compute_monitors.",
+    ),
+    cfg.DictOpt(
+        "host_cpu_load", default={},
+        help="CPU load that simulated hosts have without guests, as host:percent, for compute_monitors.",
+    ),
     cfg.FloatOpt("spawn_delay", default=0.0, min=0.0, help="Seconds that creating a simulated guest takes."),
     cfg.FloatOpt("destroy_delay", default=0.0, min=0.0, help="Seconds that destroying a simulated guest takes."),
     cfg.FloatOpt("power_delay", default=0.0, min=0.0, help="Seconds that a simulated power state change takes."),

@@ -183,7 +183,6 @@ WARNING: Final = (
     Unsupported("libvirt.live_migration_parallel_connections", _LIBVIRT, "a live migration uses one connection"),
     Unsupported("libvirt.wait_soft_reboot_seconds", _LIBVIRT, "a soft reboot has its own timeout"),
     Unsupported("DEFAULT.pointer_model", _LIBVIRT, "KVM guests get a USB tablet unless their image says otherwise"),
-    Unsupported("DEFAULT.compute_monitors", _LIBVIRT, "libvirt hosts report no CPU metrics"),
     Unsupported("compute.max_concurrent_disk_ops", _LIBVIRT, "only builds and snapshots are limited in number"),
     Unsupported("os_vif_ovs.per_port_bridge", _LIBVIRT, "ports join the integration bridge directly"),
     Unsupported(

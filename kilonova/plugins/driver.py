@@ -20,6 +20,7 @@ from kilonova.core.errors import (
 from kilonova.core.image_data import ImageData
 from kilonova.core.pci.devices import PciDevice
 from kilonova.core.phases import IMAGE_DOWNLOAD, IMAGE_UPLOAD, timed
+from kilonova.virt.cpu_statistics import CpuStatistics, CpuTimes
 from kilonova.virt.driver import (
     Changed,
     ColdMigration,
@@ -69,7 +70,8 @@ from kilonova.virt.live_migration import CannotMigrate, Intervention, LiveMigrat
 __all__ = [
     "ABORTED", "CONSOLE_TYPES", "IMAGE_DOWNLOAD", "IMAGE_UPLOAD", "POST_COPY", "Amounts", "CannotMigrate", "CellFacts",
     "Changed", "ColdMigration", "Conflict", "Console", "ConsoleAccess", "ConsoleAddress", "ConsoleKind",
-    "ConsoleUnavailable", "Cpu", "CrashDumps", "DedicatedResources", "Device", "DeviceAddress", "Devices",
+    "ConsoleUnavailable", "Cpu", "CpuStatistics", "CpuTimes", "CrashDumps", "DedicatedResources", "Device",
+    "DeviceAddress", "Devices",
     "Diagnostics", "Disk", "DiskUse", "Driver", "DriverData", "FixedIp", "Forbidden", "Gone", "GuestAborted",
     "GuestDiagnostics", "GuestFailed", "GuestNotFound", "GuestNotRunning", "GuestOff", "GuestSpec", "GuestState",
     "GuestUnharmed", "Health", "HostIdentity", "HostState", "HostUnknown", "HypervisorUnreachable", "Image",

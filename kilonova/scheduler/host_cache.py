@@ -3,7 +3,7 @@
 It is refreshed by requests only, not in the background:
 
 - Aggregates are checked for changes at every request, because an outdated availability zone would misplace servers.
-- Hosts and heartbeats are checked at most once in `CHECK_EVERY` seconds; only changed rows are read. A seeded
+- Hosts, heartbeats and metrics are checked at most once in `CHECK_EVERY` seconds; only changed rows are read. A seeded
   (deterministic) cloud checks them at every request.
 - A `hosts_changed` message, or a provider that only Placement knows, triggers an immediate read of hosts.
 - Everything is read again after `RELOAD_EVERY` seconds, in case a message was lost or clocks differ.
@@ -50,6 +50,7 @@ class _CellCache:
         self.hosts: dict[str, HostRow] = {}  # by provider uuid
         self.uuid_of: dict[str, str] = {}  # host name to provider uuid
         self.seen: dict[str, datetime] = {}  # agent to last heartbeat
+        self.metrics_counts: dict[str, int] = {}  # agent to the number of its last metrics that were read
 
     def update(self, rows: Sequence[HostRow], read: Iterable[str]) -> bool:
         """Add or replace the cached database rows of hosts, and return whether anything changed.
@@ -203,9 +204,13 @@ class HostCache:
 
     def _refresh_cell(self, uuid: str, cell: _CellCache, now: float) -> bool:
         database = self._databases.database(uuid)
-        seen = queries.get_agent_heartbeats(database)
+        seen, metrics_counts = queries.get_agent_activity(database)
         changed = seen != cell.seen
         cell.seen = seen
+        measured = [agent for agent, count in metrics_counts.items() if cell.metrics_counts.get(agent) != count]
+        if measured and cell.hosts:
+            changed = cell.update(queries.list_hosts_of_agents(database, uuid, measured), ()) or changed
+        cell.metrics_counts = metrics_counts
         mark = queries.get_host_marker(database)
         before, cell.checked = cell.checked, clock.utcnow()
         if (

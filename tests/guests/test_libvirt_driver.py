@@ -8,11 +8,13 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from pathlib import Path
 from queue import Queue
 
 import pytest
 from msgspec.structs import replace
 
+from kilonova.agent.cpu_monitor import CpuMonitor
 from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
 from kilonova.core import states
 from kilonova.rootless.client import RootlessNamespace
@@ -46,6 +48,19 @@ def watched(driver: LibvirtDriver) -> Queue[tuple[int, str]]:
     told = Queue[tuple[int, str]]()
     driver.watch(lambda _host, guest, reason: told.put((guest.power_state, reason)))
     return told
+
+
+def test_the_cpu_times_of_a_host_are_those_of_its_kernel(driver: LibvirtDriver) -> None:
+    def read_kernel() -> tuple[int, ...]:
+        ticks = map(int, Path("/proc/stat").read_text().split()[1:8])
+        user, nice, system, idle, _iowait, irq, softirq = (n * 10**9 // os.sysconf("SC_CLK_TCK") for n in ticks)
+        return user + nice, system + irq + softirq, idle
+
+    before = read_kernel()
+    metrics = {row["name"]: row["value"] for row in CpuMonitor(driver).measure([HOST]).list_for_host(HOST)}
+    for state, low, high in zip(("user", "kernel", "idle"), before, read_kernel(), strict=True):
+        assert low <= metrics[f"cpu.{state}.time"] <= high
+    assert metrics["cpu.percent"] + metrics["cpu.idle.percent"] in (99, 100)
 
 
 def test_a_blank_disk_runs_and_its_bounded_console_says_that_nothing_boots(hosts: Hosts, driver: LibvirtDriver) -> None:

@@ -18,6 +18,7 @@ agents = sa.Table(
     sa.Column("version", sa.Integer, nullable=False),
     sa.Column("report_count", sa.Integer, nullable=False, default=0),
     sa.Column("last_seen_up", Timestamp, nullable=False),
+    sa.Column("metrics_count", sa.BigInteger, nullable=False, server_default="0"),  # rises when new metrics are stored
 )
 
 services = sa.Table(

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import sqlalchemy as sa
@@ -80,6 +80,13 @@ class AggregateRow(msgspec.Struct, frozen=True):
     metadata: dict[str, str]
 
 
+class AgentActivity(NamedTuple):
+    """The time of each agent's last heartbeat, and how often it has reported metrics (if ever), by agent id."""
+
+    heartbeats: dict[str, datetime]
+    metrics_counts: dict[str, int]
+
+
 _NODE = compute_nodes.c
 _SERVICE = services.c
 _node_changed = sa.func.coalesce(_NODE.updated_at, _NODE.created_at)
@@ -141,7 +148,8 @@ _without_service = (
     )
     .order_by(_NODE.id)
 )
-_agents = sa.select(agents.c.id, agents.c.last_seen_up)
+_hosts_of_agents = _hosts.where(_SERVICE.agent.in_(sa.bindparam("agents", expanding=True)))
+_agents = sa.select(agents.c.id, agents.c.last_seen_up, agents.c.metrics_count)
 
 
 def _build_change_columns(table: sa.Table, *where: sa.ColumnElement[bool]) -> list[Any]:
@@ -210,12 +218,23 @@ def list_hosts_changed_since(cell: Database, cell_uuid: str, since: datetime) ->
 
 def list_hosts_by_name(cell: Database, cell_uuid: str, hosts: Iterable[str]) -> list[HostRow]:
     """Return the hypervisors of these hosts. Hosts without a hypervisor or service are left out."""
-    names = sorted(set(hosts))
+    return _list_in_chunks(cell, cell_uuid, _hosts_named, "hosts", hosts)
+
+
+def list_hosts_of_agents(cell: Database, cell_uuid: str, agent_ids: Iterable[str]) -> list[HostRow]:
+    """Return the hypervisors that these agents serve."""
+    return _list_in_chunks(cell, cell_uuid, _hosts_of_agents, "agents", agent_ids)
+
+
+def _list_in_chunks(
+    cell: Database, cell_uuid: str, query: sa.Select[Any], parameter: str, values: Iterable[str]
+) -> list[HostRow]:
+    names = sorted(set(values))
     with cell.read() as connection:
         return [
             _to_host_row(cell_uuid, row)
             for start in range(0, len(names), CHUNK)
-            for row in connection.execute(_hosts_named, {"hosts": names[start : start + CHUNK]})
+            for row in connection.execute(query, {parameter: names[start : start + CHUNK]})
         ]
 
 
@@ -225,10 +244,11 @@ def list_nodes_without_service(cell: Database) -> list[tuple[str, str]]:
         return [(host, node) for host, node in connection.execute(_without_service)]
 
 
-def get_agent_heartbeats(cell: Database) -> dict[str, datetime]:
-    """Return the time of each agent's last heartbeat, by agent id."""
+def get_agent_activity(cell: Database) -> AgentActivity:
+    """Return what shows that the agents of a cell are alive, or have reported new metrics."""
     with cell.read() as connection:
-        return {row.id: row.last_seen_up for row in connection.execute(_agents)}
+        rows = connection.execute(_agents).all()
+    return AgentActivity({agent: seen for agent, seen, _ in rows}, {agent: count for agent, _, count in rows if count})
 
 
 def load_aggregates(api: Database) -> tuple[AggregateRow, ...]:

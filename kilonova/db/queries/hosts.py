@@ -223,7 +223,7 @@ _REPORTED: Final = (
     "hypervisor_hostname", "hypervisor_type", "hypervisor_version", "host_ip", "vcpus", "memory_mb", "local_gb",
     "vcpus_used", "memory_mb_used", "local_gb_used", "free_ram_mb", "free_disk_gb", "disk_available_least",
     "running_vms", "cpu_info", "supported_instances", "stats", "cpu_allocation_ratio", "ram_allocation_ratio",
-    "disk_allocation_ratio", "numa_topology", "pci_stats",
+    "disk_allocation_ratio", "numa_topology", "pci_stats", "metrics",
 )  # fmt: skip
 _UPDATE_NODE = (
     compute_nodes.update()
@@ -277,9 +277,9 @@ def _register(
     refused, existing = _check_identities(connection, nodes)
     others = {host: str(row.agent) for host, row in known.items() if _belongs_to_other(row, agent, now, down_time)}
     refused |= others.keys()
-    accepted = [node for node in nodes if node["host"] not in refused]
+    accepted = [{"metrics": "[]", **node} for node in nodes if node["host"] not in refused]
     added = _write_services(connection, agent, version, accepted, known, enable)
-    inserts = [dict(node) | {"metrics": "[]"} for node in accepted if node["host"] not in existing]
+    inserts = [node for node in accepted if node["host"] not in existing]
     updates = [_to_update_values(node) for node in accepted if node["host"] in existing]
     if inserts:
         connection.execute(_INSERT_NODE, inserts)

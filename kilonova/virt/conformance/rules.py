@@ -13,6 +13,7 @@ from kilonova.core import clock, ids, states
 from kilonova.core.concurrency import threads
 from kilonova.virt.conformance import cold_migration, consoles, live_migration, running_guests, snapshots
 from kilonova.virt.conformance.harness import DriverHarness, Rule
+from kilonova.virt.cpu_statistics import CpuStatistics
 from kilonova.virt.driver import (
     ColdMigration,
     Console,
@@ -397,6 +398,19 @@ def a_guest_that_shuts_down_by_itself_is_told_of(harness: DriverHarness) -> None
 def a_host_that_answers_is_not_silent(harness: DriverHarness) -> None:
     harness.lifecycle.guests(harness.host)
     assert harness.host not in silent_hosts(harness.driver)
+
+
+@_rule(CpuStatistics)
+def cpu_times_grow(harness: DriverHarness) -> None:
+    statistics = need(harness.driver, CpuStatistics)
+    before = statistics.cpu_times([harness.host])[harness.host]
+    clock.sleep(0.05)  # several ticks of a kernel's clock
+    after = statistics.cpu_times([harness.host])[harness.host]
+    grown = (after.user - before.user, after.kernel - before.kernel, after.idle - before.idle)
+    assert min(grown) >= 0, "CPU times do not start again at each call"
+    assert sum(grown) + after.iowait - before.iowait >= 10**7, "CPU times are in nanoseconds"
+    assert 0 <= after.frequency < 100_000, "the frequency is in MHz"
+    _assert_raises(HostUnknown, lambda: statistics.cpu_times(["no-such-host"]))
 
 
 _rule(Snapshots, "empty_image")(snapshots.a_snapshot_keeps_the_power_state_and_can_be_started)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.concurrency import threads
+from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorUnreachable
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import errors
@@ -127,6 +129,13 @@ class LibvirtDriver:
         Never uses a cached result: stale data could give two guests the same CPUs.
         """
         return {host: held for host in hosts if (held := _wrap_call(inventory.list_dedicated_resources)(self, host))}
+
+    def cpu_times(self, hosts: Iterable[str]) -> Mapping[str, CpuTimes]:
+        times = {}
+        for host in hosts:
+            with suppress(HypervisorUnreachable):
+                times[host] = _wrap_call(resources.get_cpu_times)(self, host)
+        return times
 
     def _query_with_fallback(self, host: str, query: Callable[[Hypervisor], T]) -> T:
         """Query a host, falling back to its last result while it is unreachable.

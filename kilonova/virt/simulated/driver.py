@@ -23,6 +23,7 @@ from kilonova.bus.live_migration import DriverData, Phase, Plan, Progress
 from kilonova.core import clock, ids, states
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import TryAgain
+from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import (
     Changed,
     ConsoleUnavailable,
@@ -46,6 +47,7 @@ from kilonova.virt.simulated import hardware as simulated_hardware
 from kilonova.virt.simulated.boot_log import build_boot_log
 from kilonova.virt.simulated.console_server import KINDS as CONSOLE_KINDS
 from kilonova.virt.simulated.console_server import ConsoleServer
+from kilonova.virt.simulated.cpu_load import CpuCounters
 from kilonova.virt.simulated.diagnostics import build_diagnostics
 from kilonova.virt.simulated.faults import FaultPlan
 from kilonova.virt.simulated.live_migration import SimulatedMigrations
@@ -56,13 +58,6 @@ from kilonova.virt.simulated.store import Guest, GuestStore, Incident
 LOG = logging.getLogger(__name__)
 
 _NAMESPACE = "7b1f4c0e-52a4-5f0f-9f3c-0d5a6a2f6f11"  # node uuids derive from it and the host's name; never change it
-_CPU_INFO: dict[str, Any] = {
-    "arch": "x86_64",
-    "model": "simulated",
-    "vendor": "Kilonova",
-    "topology": {"cells": 1, "sockets": 2, "cores": 8, "threads": 2},
-    "features": [],
-}
 _SUPPORTED_INSTANCES = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
 _CAPABILITIES = frozenset(f"COMPUTE_{name}" for name in (
     "ACCELERATORS", "ADDRESS_SPACE_EMULATED", "ADDRESS_SPACE_PASSTHROUGH", "DEVICE_TAGGING", "IMAGE_TYPE_AKI",
@@ -121,6 +116,7 @@ class SimulatedDriver:
         cells = simulated_hardware.build_cells(hardware, sizes.vcpus, sizes.memory_mb)
         devices = simulated_hardware.build_devices(hardware)
         self._state = HostState(sizes.vcpus, sizes.memory_mb, sizes.local_gb, cells=cells, devices=devices)
+        self._cpu_counters = CpuCounters(self._settings.cpu_load, sizes.vcpus, self._hosts)
         self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
         self.look_each = _POLL_INTERVAL
@@ -155,7 +151,7 @@ class SimulatedDriver:
             hypervisor_type="fake",
             hypervisor_version=1000,
             host_ip=self._settings.host_ip,
-            cpu_info=_CPU_INFO,
+            cpu_info=simulated_hardware.CPU_INFO,
             supported_instances=_SUPPORTED_INSTANCES,
             booted_at=self._store.created_at,
         )
@@ -179,6 +175,12 @@ class SimulatedDriver:
 
     def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[DedicatedResources]]:
         return self._store.held(hosts)
+
+    def cpu_times(self, hosts: Iterable[str]) -> Mapping[str, CpuTimes]:
+        names = list(hosts)
+        for host in names:
+            self._check_host(host)
+        return self._cpu_counters.advance(names, self._store.count_running_vcpus())
 
     # -- lifecycle
 

@@ -17,6 +17,13 @@ from kilonova.core.pci.devices import PciDevice
 from kilonova.virt.host import CellFacts
 
 SMALL_KB = 4
+CPU_INFO: dict[str, Any] = {
+    "arch": "x86_64",
+    "model": "simulated",
+    "vendor": "Kilonova",
+    "topology": {"cells": 1, "sockets": 2, "cores": 8, "threads": 2},
+    "features": [],
+}
 
 
 class HardwareInvalid(Invalid):

@@ -7,6 +7,7 @@ from typing import Any
 
 from kilonova.conf.settings import option, read_settings
 from kilonova.virt.simulated import faults, hardware
+from kilonova.virt.simulated.cpu_load import CpuLoad
 from kilonova.virt.simulated.faults import InjectedFault
 from kilonova.virt.simulated.hardware import Hardware
 
@@ -70,6 +71,7 @@ class SimulatedSettings:
     synchronous: str = option("DEFAULT.sqlite_synchronous")
     consoles: ConsoleAddresses = field(default_factory=ConsoleAddresses)
     link: MigrationLink = MigrationLink()
+    cpu_load: CpuLoad = field(default_factory=CpuLoad)
 
     @classmethod
     def from_conf(cls, conf: Any) -> SimulatedSettings:
@@ -83,6 +85,7 @@ class SimulatedSettings:
             consoles=read_settings(ConsoleAddresses, conf),
             hardware=hardware.from_conf(conf.simulated),
             link=read_settings(MigrationLink, conf),
+            cpu_load=CpuLoad.from_conf(conf),
         )
 
 

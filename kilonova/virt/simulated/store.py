@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.guest import GuestSpec
-from kilonova.core import clock
+from kilonova.core import clock, states
 from kilonova.sql.local_store import LocalStore
 from kilonova.virt.host import DedicatedResources, Usage
 
@@ -270,6 +270,12 @@ class GuestStore:
                 rows = db.execute(sql, chunk).fetchall()
             by_host.update((row[0], Usage(*row[1:])) for row in rows)
         return by_host
+
+    def count_running_vcpus(self) -> dict[str, int]:
+        """Return the number of vCPUs of the running guests, by host. Omits hosts without any."""
+        sql = "SELECT host, sum(vcpus) FROM guests WHERE power_state = ? GROUP BY host"
+        with self._file.connection() as db:
+            return dict(db.execute(sql, (states.RUNNING,)))
 
     def close(self) -> None:
         """Close the SQLite file of the simulated guests."""

@@ -12,10 +12,11 @@ import pytest
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import calls, guest_commands
-from kilonova.bus.calls import GetConsoleOutput, HostReports, RefreshHosts
+from kilonova.bus.calls import GetConsoleOutput, RefreshHosts
 from kilonova.bus.guest_commands import Destroy
 from kilonova.bus.in_process import LocalBus
 from kilonova.bus.interface import NoConsumer
+from kilonova.bus.resource_reports import HostReports
 from kilonova.conductor.agent_reports import AgentReports
 from kilonova.core.errors import NotFound
 from kilonova.db import api_schema, cell_schema
@@ -37,6 +38,7 @@ class Cloud:
         directory.mkdir()
         self.directory, self.bus, self.placement = directory, bus, placement
         self.reported: list[str] = []
+        self.messages: list[HostReports] = []
         self.commands = 0
         self.build()
 
@@ -57,6 +59,7 @@ class Cloud:
 
         def reports(ctx: Any, told: HostReports) -> Any:
             self.reported.extend(report.host for report in told.reports)
+            self.messages.append(told)
             return take(ctx, told)
 
         own = {**handlers, "host_reports": reports, "verb_report": lambda *_: None}
@@ -295,3 +298,40 @@ def test_a_host_is_disabled_while_its_hypervisor_is_unreachable(cloud: Cloud) ->
         wait_until(lambda: disabled() == [False, True, False])
     finally:
         agent.stop()
+
+
+MONITORED = AgentSettings(report_interval=3600, compute_monitors=("cpu.virt_driver",))
+
+
+def cpu_percent(cloud: Cloud, host: str = "sim-0001") -> int | None:
+    return {row["name"]: row["value"] for row in cloud.node(host).metrics}.get("cpu.percent")
+
+
+@pytest.mark.parametrize(("settings", "messages"), [(RARELY, 0), (MONITORED, 1)])
+def test_the_metrics_of_all_hosts_take_one_message_and_none_without_a_monitor(cloud, monkeypatch, settings, messages):
+    monkeypatch.setattr("kilonova.agent.reports.BATCH_SIZE", 2)
+    agent = cloud.agent(7, settings)
+    agent.start()
+    assert agent.wait_ready(TIMEOUT)
+    assert cpu_percent(cloud, "sim-0007") == (0 if messages else None)  # from the registration on
+    cloud.messages.clear()
+    agent._update_resources()
+    agent.stop()
+    assert [(told.reports, len(told.metrics.values)) for told in cloud.messages] == [((), 7)] * messages
+
+
+def test_metrics_survive_a_resource_report_and_are_removed_with_the_monitor(cloud: Cloud) -> None:
+    agent = cloud.agent(settings=MONITORED)
+    agent.start()
+    assert agent.wait_ready(TIMEOUT)
+    cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
+    agent._update_resources()
+    assert (cpu_percent(cloud), cpu_percent(cloud, "sim-0002")) == (1, 0)  # half of one CPU among 32
+    list(agent._reporter.report(["sim-0001"], always=True))
+    assert cpu_percent(cloud) == 1
+    agent.stop()
+    again = cloud.agent()
+    again.start()
+    assert again.wait_ready(TIMEOUT)
+    again.stop()
+    assert cloud.node().metrics == cloud.node("sim-0002").metrics == []

@@ -8,8 +8,9 @@ import msgspec
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
+from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply
 from kilonova.bus.in_process import LocalBus
+from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.core import clock, ids, liveness
@@ -223,3 +224,17 @@ def test_hosts_stay_up_while_the_database_takes_no_heartbeats(cell: Database, mo
         assert not liveness.is_up(dead, clock.utcnow(), 60)
         jumping.seconds = 660
         assert not liveness.is_up(heard, clock.utcnow(), 60)
+
+
+def test_metrics_change_only_the_agents_own_hosts_and_not_their_update_time(cell: Database, api: Database) -> None:
+    harness = ConductorHarness(cell, api)
+    harness.report("h1")
+    harness.report("h2", agent="a2")
+    metrics = HostMetrics("simulated", clock.utcnow(), ("cpu.percent",), {"h1": (7,), "h2": (8,), "h3": (9,)})
+    harness.bus.call(calls.host_reports, HostReports("a1", 1, 74, (), metrics))
+    with cell.read() as connection:
+        nodes = compute_nodes.list_for_hosts(connection, ["h1", "h2", "h3"])
+    assert [(node.metrics, node.updated_at) for node in nodes] == [
+        ([{"name": "cpu.percent", "value": 7}], None),
+        ([], None),
+    ]

@@ -1,4 +1,4 @@
-"""Reads a host's identity, capacity and traits for the `Inventory` protocol.
+"""Reads a host's identity, capacity and traits for the `Inventory` protocol, and its CPU times.
 
 CPU, memory and QEMU details are read from libvirt once and cached, so they are available while libvirt restarts.
 """
@@ -17,6 +17,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.conf.load import ConfigError
 from kilonova.core import ids
+from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.host import CellFacts, HostIdentity, HostState
 from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
@@ -80,6 +81,14 @@ def get_state(host: Hypervisor) -> HostState:
         overhead_mb=get_overhead_mb(host) * (_count_guests(host) + 1) if host.settings.emulated else 0,
         guest_overhead_mb=get_overhead_mb(host),
     )
+
+
+def get_cpu_times(host: Hypervisor) -> CpuTimes:
+    """Return the CPU times of the machine since its boot."""
+    connection = host.connection.get()
+    times = connection.getCPUStats(libvirt.VIR_NODE_CPU_STATS_ALL_CPUS)
+    _model, _memory, _cpus, frequency, *_ = connection.getInfo()
+    return CpuTimes(times["user"], times["kernel"], times["idle"], times["iowait"], frequency)
 
 
 def _count_guests(host: Hypervisor) -> int:
