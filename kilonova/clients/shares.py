@@ -22,6 +22,7 @@ _LOCKED: Final = {
     "lock_deletion": True,
     "lock_reason": "The share is attached to a server.",
 }
+_HIDDEN: Final = "******"
 _OWNER_METADATA: Final = {"made_by": "kilonova"}
 """Metadata of the access rules that compute has created. It deletes no others."""
 
@@ -38,6 +39,8 @@ class Shares(Protocol):
     def show(self, share: str) -> Doc: ...
 
     def list_export_locations(self, share: str) -> list[Doc]: ...
+
+    def list_access_rules(self, share: str) -> list[Doc]: ...
 
     def find_access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None: ...
 
@@ -62,20 +65,25 @@ class HttpShares:
         return dict(body["share"])
 
     def list_export_locations(self, share: str) -> list[Doc]:
-        """Return the export locations of a share, with `path` and `preferred`. Raises ShareNotFound."""
+        """Return the export locations of a share, with `path` and `preferred`. Raises ShareNotFound.
+
+        Administrators also get those with `is_admin_only`, which are for Manila's own use.
+        """
         path = _build_path(share) + "/export_locations"
         return pagination.read_all(
             partial(self._rest.get, errors=_SHARE, headers=_HEADERS, share=share), path, "export_locations"
         )
 
+    def list_access_rules(self, share: str) -> list[Doc]:
+        """Return the access rules of a share, with `state` and `access_key`. A share that is gone has none."""
+        rules = _list_access_rules(self._rest, share)
+        if any(rule["access_to"] == _HIDDEN for rule in rules):  # an administrator's lock hides a rule from services
+            return _list_access_rules(self._rest.without_service_token(), share)
+        return rules
+
     def find_access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None:
-        """Return the share's access rule for an address or user, with `state` and `access_key`, or None."""
-        get = partial(self._rest.get, errors={400: ShareNotFound, **_SHARE}, headers=_HEADERS, share=share)
-        try:
-            rules = pagination.read_all(get, "/v2/share-access-rules", "access_list", {"share_id": share})
-        except ShareNotFound:  # the share is gone, and its rules with it; Manila responds with 400
-            return None
-        access = (access_type, access_to)
+        """Return the share's access rule for an address or user, or None."""
+        rules, access = self.list_access_rules(share), (access_type, access_to)
         return next((rule for rule in rules if (rule["access_type"], rule["access_to"]) == access), None)
 
     def allow(self, share: str, access_type: str, access_to: str) -> Doc:
@@ -97,7 +105,7 @@ class HttpShares:
 
         Only rules that Compute created (with `allow`) are deleted. For any other rule, returns False.
         """
-        if not (rule.get("metadata") or {}).items() >= _OWNER_METADATA.items():
+        if not is_created_by_compute(rule):
             return False
         body = {"deny_access": {"access_id": rule["id"], "unrestrict": True}}
         path = _build_path(share) + "/action"
@@ -114,6 +122,19 @@ class HttpShares:
 
 
 _SHARE: Final[Errors] = {404: ShareNotFound}
+
+
+def is_created_by_compute(rule: Doc) -> bool:
+    """Return whether an access rule was created by `HttpShares.allow`."""
+    return (rule.get("metadata") or {}).items() >= _OWNER_METADATA.items()
+
+
+def _list_access_rules(rest: RestClient, share: str) -> list[Doc]:
+    get = partial(rest.get, errors={400: ShareNotFound, **_SHARE}, headers=_HEADERS, share=share)
+    try:
+        return pagination.read_all(get, "/v2/share-access-rules", "access_list", {"share_id": share})
+    except ShareNotFound:  # the share is gone, and its rules with it; Manila responds with 400
+        return []
 
 
 def _build_path(share: str) -> str:

@@ -135,7 +135,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     Reconciler("quota_usage", 60.0, quota_usage.find, "projects whose usage is not the sum of their servers"),
     Reconciler("ports", 60.0, ports.find, "ports without their server, and interfaces without their port"),
     Reconciler("volumes", 60.0, volumes.find, "volumes without their server, and servers without their volume"),
-    Reconciler("shares", 60.0, shares.find, "access of deleted servers to shares"),
+    Reconciler("shares", 60.0, shares.find, "access to shares that no server needs"),
     Reconciler("group_hosts", 60.0, group_hosts.find, "members of server groups that are recorded on the wrong host"),
     Reconciler("allocations", 60.0, allocations.find, "allocations without a server, and servers without allocations"),
     Reconciler("archive", 3600.0, archive.find, "deleted servers that are to be archived or purged"),

@@ -107,7 +107,7 @@ def _build_power_request(api: ApiContext, run: PowerRun, ticket: CommandId) -> P
     if guest_spec.has_refreshed_connections(run):
         return Power(ticket, command, guest=guest_spec.build_current_guest(api, run))
     if command == "shutdown":
-        guest_shares.load(api, run)
+        guest_shares.load(api, run, keys=False)
     return Power(ticket, command, shares=guest_shares.get_loaded(run))
 
 
@@ -122,8 +122,8 @@ _REBUILD_GUEST = command(guest_reboot, build=_build_reboot_request, host=_get_ho
 def change_power(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
     """Send the agent the power or reboot command for the action."""
     outcome = OUTCOMES[run.order.row]
-    if outcome.starts:
-        guest_spec.refresh_connections(api, run)
+    if outcome.starts and (pause := guest_spec.refresh_connections(api, run)) is not None:
+        return pause
     return (_REBUILD_GUEST if outcome.command == "reboot-hard" else _CHANGE_POWER)(api, run)
 
 

@@ -95,14 +95,12 @@ _END = command(guest_unrescue, build=_build_unrescue_request, host=_get_host, se
 
 def start_rescue(api: ApiContext, run: Run[RescueParams, NoState]) -> Outcome[NoState]:
     """Have the agent start the guest from the rescue image, with the current connections of volumes and ports."""
-    guest_spec.refresh_connections(api, run)
-    return _START(api, run)
+    return guest_spec.refresh_connections(api, run) or _START(api, run)
 
 
 def end_rescue(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
     """Have the agent start the guest from its own disks again."""
-    guest_spec.refresh_connections(api, run)
-    return _END(api, run)
+    return guest_spec.refresh_connections(api, run) or _END(api, run)
 
 
 def on_rescue_done(api: ApiContext, run: AnyRun) -> Write:

@@ -92,7 +92,7 @@ def _get_host(run: AnyRun) -> str | None:
 
 
 def _build_power_off_request(api: ApiContext, run: AnyRun, ticket: CommandId) -> Power:
-    guest_shares.load(api, run)
+    guest_shares.load(api, run, keys=False)
     return Power(ticket, "shutdown", 0, shares=guest_shares.get_loaded(run))
 
 
@@ -120,8 +120,7 @@ def stop(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
 
 def start(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
     """Have the agent start the guest."""
-    guest_spec.refresh_connections(api, run)
-    return _SWITCH_ON(api, run)
+    return guest_spec.refresh_connections(api, run) or _SWITCH_ON(api, run)
 
 
 def on_soft_delete_done(api: ApiContext, run: AnyRun) -> Write:

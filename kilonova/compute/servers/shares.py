@@ -84,7 +84,7 @@ def attach(api: ApiContext, ctx: Context, found: FoundServer, share: str, tag: s
     server, _ = require_cell(found)
     actions.check(api, actions.ROWS["attach-share"], server, ctx)
     _check_host(api, server, share)
-    protocol, export = _fetch_export(api, ctx, server, share)
+    share, protocol, export = _fetch_export(api, ctx, server, share)
     attachment = ServerShare(ids.new_uuid(), server.uuid, share, ATTACHING, tag or share, export, protocol)
     start_action(api, ctx, found, "attach-share", lambda connection: ShareParams(_insert_share(connection, attachment)))
     return attachment
@@ -119,8 +119,8 @@ def _check_host(api: ApiContext, server: Server, share: str) -> None:
         raise ShareUnusable(share=share, server=server.uuid, why=why)
 
 
-def _fetch_export(api: ApiContext, ctx: Context, server: Server, share: str) -> tuple[str, str]:
-    """Return a share's protocol and preferred export path, fetched with the user's token."""
+def _fetch_export(api: ApiContext, ctx: Context, server: Server, share: str) -> tuple[str, str, str]:
+    """Return a share's id as Manila spells it, its protocol and its preferred export path. Uses the user's token."""
     try:
         client = api.shares.as_user(ctx)
         record, exports = client.show(share), client.list_export_locations(share)
@@ -131,10 +131,11 @@ def _fetch_export(api: ApiContext, ctx: Context, server: Server, share: str) -> 
     if record["share_proto"] not in ACCESS_TYPES:
         why = f"its protocol is {record['share_proto']}, not {' or '.join(ACCESS_TYPES)}"
         raise ShareUnusable(share=share, server=server.uuid, why=why)
+    exports = [export for export in exports if not export.get("is_admin_only")]
     if not exports:
         raise ShareUnusable(share=share, server=server.uuid, why="it has no export location")
     best = next((export for export in exports if export.get("preferred")), exports[0])
-    return record["share_proto"], best["path"]
+    return record["id"], record["share_proto"], best["path"]
 
 
 def _insert_share(connection: Connection, attachment: ServerShare) -> ServerShare:

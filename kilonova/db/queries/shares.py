@@ -22,6 +22,7 @@ _OF = _SELECT.where(_C.instance_uuid == sa.bindparam("b_server"))
 _OF_SHARE = _SELECT.where(_C.share_id == sa.bindparam("b_share"))
 _ALIVE = sa.exists().where(instances.c.uuid == _C.instance_uuid, instances.c.deleted == sa.false())
 _OF_DELETED = _SELECT.where(sa.not_(_ALIVE))
+_GRANTED = _SELECT.where(_C.access_to.is_not(None))
 _DELETE = sa.delete(share_mapping).where(_C.uuid == sa.bindparam("b_uuid"))
 _SET_ACCESS = (
     sa.update(share_mapping)
@@ -65,6 +66,12 @@ def list_for_deleted_servers(database: Database) -> list[ServerShare]:
     """Return the share mappings of deleted servers, whose access could not be revoked at deletion."""
     with database.read() as connection:
         return _fetch(connection, _OF_DELETED, {})
+
+
+def list_granted(database: Database) -> list[ServerShare]:
+    """Return the share mappings that need an access rule."""
+    with database.read() as connection:
+        return _fetch(connection, _GRANTED, {})
 
 
 def set_access(connection: Connection, uuid: str, access_to: str | None) -> None:

@@ -15,7 +15,7 @@ from kilonova.core.pci.requests import from_json
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.step import AnyRun
+from kilonova.workflows.engine.step import AnyRun, Parked
 from kilonova.workflows.steps import accelerators, disks, guest_shares, ports
 
 _NOTE = "connections"
@@ -74,17 +74,21 @@ def with_root_image(guest: GuestSpec, image: Image) -> GuestSpec:
     return msgspec.structs.replace(guest, image=image, disks=tuple(changed))
 
 
-def refresh_connections(api: ApiContext, run: AnyRun) -> None:
+def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
     """Fetch the current port bindings, volume connection_info, accelerators and shares of a workflow's server.
 
-    They are fetched once per workflow. Raises AttachmentNotFound, AcceleratorsMissing or Unavailable.
+    They are fetched once per workflow. Returns a wait instead while Manila restores the access to a share.
+
+    Raises AttachmentNotFound, AcceleratorsMissing or Unavailable.
     """
     if _NOTE in run.notes:
-        return
+        return None
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject)
     if server is None:
-        return
+        return None
+    if (pause := guest_shares.load_for_start(api, run)) is not None:
+        return pause
     mapped = block_devices.list_for_server(database, run.subject)
     attachments = {
         device.uuid: api.volumes.show_attachment(None, device.attachment_id)  # an administrator's project has no rights
@@ -98,8 +102,8 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> None:
     }
     if get_profile_name(server.flavor.get("extra_specs") or {}) is not None:
         connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
-    guest_shares.load(api, run)
     run.note(_NOTE, connections)
+    return None
 
 
 def has_refreshed_connections(run: AnyRun) -> bool:
@@ -142,7 +146,7 @@ def build_stored_guest(api: ApiContext, run: AnyRun) -> GuestSpec:
     """
     server = get_server(api, run)
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
-    guest_shares.load(api, run)
+    guest_shares.load(api, run, keys=True)
     guest = build_guest(server, extra, server.network_info, get_stored_disks(api, run))
     return msgspec.structs.replace(guest, shares=guest_shares.get_loaded(run))
 

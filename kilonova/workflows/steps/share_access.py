@@ -12,6 +12,7 @@ import logging
 from typing import Final
 
 from kilonova.clients.rest import EndpointNotFound, RemoteInvalid
+from kilonova.clients.shares import ShareNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.shares import ACCESS_TYPES, DETACHING
 from kilonova.core.context import Context
@@ -25,7 +26,7 @@ from kilonova.workflows.steps import disks
 LOG = logging.getLogger(__name__)
 
 _POLL_INTERVALS_S = (0.1, 1.0)  # at first, and later
-_DENYING_STATES: Final = ("queued_to_deny", "denying")
+DENYING_STATES: Final = ("queued_to_deny", "denying")
 
 
 class AccessRefused(Conflict):
@@ -71,7 +72,7 @@ def grant(api: ApiContext, share: ServerShare) -> bool:
 def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
     """Revoke the access to a share unless other servers use the rule, and return whether that is complete.
 
-    database: the cell's database. Raises AccessRefused if a rule that other servers use has failed.
+    database: the cell's database.
     """
     if share.access_to is None:
         return True
@@ -79,10 +80,10 @@ def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
     try:
         rule = api.shares.find_access_rule(share.share_id, kind, share.access_to)
         if _is_used_by_others(database, share):
-            return grant(api, share)
-        if rule is None or (rule["state"] not in _DENYING_STATES and not api.shares.deny(share.share_id, rule)):
+            return (rule is not None and rule["state"] == "error") or grant(api, share)  # the last user deletes it
+        if rule is None or (rule["state"] not in DENYING_STATES and not api.shares.deny(share.share_id, rule)):
             return True
-    except EndpointNotFound:  # the service is gone, and its shares with it
+    except (ShareNotFound, EndpointNotFound):  # the share or the whole service is gone, and the rule with it
         return True
     return False
 

@@ -119,6 +119,13 @@ def test_a_deleted_server_loses_its_access(member: ComputeClient, manila: Manila
     assert rule["state"] == "queued_to_deny"
 
 
+def test_a_share_is_stored_with_manilas_id_and_the_export_for_users(
+    clients: tuple[ComputeClient, ComputeClient], server: str, data: str
+) -> None:
+    made = clients[0].ok("POST", f"{server}/shares", {"share": {"share_id": data.upper()}}, status=201)["share"]
+    assert (made["share_id"], made["tag"], made["export_location"]) == (data, data, f"10.9.9.9:/{data}")
+
+
 def test_servers_with_shares_cannot_be_suspended(member: ComputeClient, server: str, data: str) -> None:
     attach(member, server, data)
     power(member, server, "os-start", "ACTIVE")
