@@ -341,12 +341,22 @@ def parse_error(response: Response) -> tuple[str, str]:
     body = response.json()
     if not isinstance(body, dict):
         return "", response.body[:200].decode("utf-8", "replace") if not response.body.lstrip().startswith(b"<") else ""
+    if isinstance(text := body.get("error_message"), str):
+        return "", _parse_fault_string(text)
     inner = body.get("errors")
     first = inner[0] if isinstance(inner, list) and inner else next(iter(body.values()), None)
     if isinstance(first, dict):
         kind = first.get("type") or first.get("code") or ""
         return str(kind), str(first.get("detail") if "errors" in body else first.get("message") or "")
     return "", str(body.get("message") or first or "")
+
+
+def _parse_fault_string(text: str) -> str:
+    """Return the message in an error of Cyborg or Ironic, which usually is JSON within a JSON string."""
+    try:
+        return str(json.loads(text)["faultstring"])
+    except (ValueError, KeyError, TypeError):
+        return text
 
 
 def quote_segment(value: object) -> str:

@@ -1,8 +1,10 @@
 """A fake in-memory Cyborg with device profiles, and ARQs whose binding completes when `resolve` is called.
 
-It follows Cyborg's API v2: one ARQ is created for each device of a profile's groups; one PATCH binds all ARQs of a
-server and returns before they are bound; a server that has ARQs gets no more. Binding, and deleting by server, need a
-service token.
+tests/contract/clients/test_accelerators.py compares it with Cyborg's API v2. One ARQ is created for each device of a
+profile's groups. One PATCH binds the ARQs of a server one after the other, and may return before they are bound; a
+server that has ARQs gets no more. Binding, and deleting bound ARQs, need a service token.
+
+A request without keystonemiddleware's headers counts as an administrator's.
 """
 
 from __future__ import annotations
@@ -17,52 +19,66 @@ from kilonova.core import ids, json
 
 Doc = dict[str, Any]
 _BOUND_FIELDS = {"/hostname", "/device_rp_uuid", "/instance_uuid", "/project_id"}
+_DEVICE = "5f0c2b1e-7d3a-4c59-8e64-1a9b0d7c3f21"
+ADDRESS = {"domain": "0000", "bus": "3b", "device": "00", "function": "1"}
 
 
 @dataclass
 class Cyborg:
-    """The service as a WSGI callable. refuses: device providers whose binding fails."""
+    """The service as a WSGI callable. refuses: device providers whose binding fails.
+
+    instant: bindings complete within the PATCH, as for all devices that Cyborg need not program.
+    """
 
     profiles: list[Doc] = field(default_factory=list)
     arqs: dict[str, Doc] = field(default_factory=dict)
     refuses: set[str] = field(default_factory=set)
-    projects: set[str] = field(default_factory=set)
+    instant: bool = False
 
     def __call__(self, environ: Doc, start_response: Callable[..., Any]) -> Iterable[bytes]:
         raw = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
         asked = {key: values[0] for key, values in parse_qs(environ.get("QUERY_STRING", "")).items()}
-        version = environ.get("HTTP_OPENSTACK_API_VERSION", "accelerator 2.0")
-        method = environ["REQUEST_METHOD"]
-        if "HTTP_X_SERVICE_TOKEN" not in environ and (
-            method == "PATCH" or (method == "DELETE" and "instance" in asked)
-        ):
-            status, document = _fault(403, "this needs a service token")
-        else:
-            body = json.loads(raw) if raw else None
-            status, document = self._answer(f"{method} {environ['PATH_INFO']}", asked, body, version)
+        status, document = self._answer(environ, asked, json.loads(raw) if raw else None)
         content = b"" if document is None else json.dumps(document)
         head = [("Content-Type", "application/json"), ("Content-Length", str(len(content)))]
         start_response(f"{status} {HTTPStatus(status).phrase}", head)
         return [content]
 
-    def _answer(self, line: str, asked: dict[str, str], body: Any, version: str) -> tuple[int, Doc | None]:
-        if line == "GET /v2/device_profiles":
-            found = [row for row in self.profiles if asked.get("name") in (None, row["name"])]
-            return 200, {"device_profiles": found}
-        if line == "POST /v2/accelerator_requests":
-            return self._create(body["device_profile_name"])
-        if line == "PATCH /v2/accelerator_requests":
-            return self._bind(body, version)
-        if line == "GET /v2/accelerator_requests":
-            return 200, {"arqs": [arq for arq in self.arqs.values() if _of(arq, asked.get("instance"))]}
-        if line == "DELETE /v2/accelerator_requests" and "instance" in asked:
-            self.arqs = {uuid: arq for uuid, arq in self.arqs.items() if not _of(arq, asked["instance"])}
-            return 204, None
-        if line == "DELETE /v2/accelerator_requests":
-            return self._delete(asked["arqs"])
-        return _fault(404, line)
+    def _answer(self, environ: Doc, asked: dict[str, str], body: Any) -> tuple[int, Doc | None]:
+        method, path = environ["REQUEST_METHOD"], environ["PATH_INFO"]
+        if path == "/v2/device_profiles":
+            return self._answer_for_profiles(method, asked, body)
+        if path == "/v2/deployables":
+            return 200, {"deployables": [{"rp_uuid": _DEVICE}]}
+        assert path == "/v2/accelerator_requests"
+        project, admin = environ.get("HTTP_X_PROJECT_ID"), "admin" in environ.get("HTTP_X_ROLES", "admin").split(",")
+        if method == "POST":
+            return self._create(body["device_profile_name"], project)
+        if method == "GET":
+            visible = [arq for arq in self.arqs.values() if admin or arq["project_id"] == project]
+            return 200, {"arqs": [arq for arq in visible if _of(arq, asked.get("instance"))]}
+        if "arqs" in asked and asked["arqs"] not in self.arqs:
+            return _fault(404, "no such ARQ")
+        unbound = "arqs" in asked and not self.arqs[asked["arqs"]]["instance_uuid"]
+        if not (unbound or "HTTP_X_SERVICE_TOKEN" in environ):
+            return _fault(403, "This operation requires a service token.")
+        if method == "PATCH":
+            return self._bind(body, environ.get("HTTP_OPENSTACK_API_VERSION"))
+        key, value = ("uuid", asked["arqs"]) if "arqs" in asked else ("instance_uuid", asked["instance"])
+        self.arqs = {uuid: arq for uuid, arq in self.arqs.items() if arq[key] != value}
+        return 204, None
 
-    def _create(self, profile: str) -> tuple[int, Doc]:
+    def _answer_for_profiles(self, method: str, asked: dict[str, str], body: Any) -> tuple[int, Doc | None]:
+        if method == "POST":
+            self.profiles = self.profiles + body
+            return 201, body[0]
+        if method == "DELETE":
+            self.profiles = [row for row in self.profiles if row["name"] != asked["value"]]
+            return 204, None
+        names = asked["name"].split(",") if "name" in asked else None
+        return 200, {"device_profiles": [row for row in self.profiles if names is None or row["name"] in names]}
+
+    def _create(self, profile: str, project: str | None) -> tuple[int, Doc]:
         groups = [group for row in self.profiles if row["name"] == profile for group in row["groups"]]
         if not groups:
             return _fault(404, "no such profile")
@@ -75,8 +91,9 @@ class Cyborg:
                 "hostname": None,
                 "device_rp_uuid": None,
                 "instance_uuid": None,
-                "attach_handle_type": None,
-                "attach_handle_info": None,
+                "project_id": project,
+                "attach_handle_type": "",
+                "attach_handle_info": {},
             }
             for number, group in enumerate(groups)
             for key, amount in group.items()
@@ -86,30 +103,20 @@ class Cyborg:
         self.arqs |= {str(arq["uuid"]): arq for arq in made}
         return 201, {"arqs": made}
 
-    def _bind(self, body: Doc, version: str) -> tuple[int, Doc | None]:
-        for uuid, patch in body.items():
-            values = {entry["path"]: entry["value"] for entry in patch if entry["op"] == "add"}
+    def _bind(self, body: Doc, version: str | None) -> tuple[int, Doc | None]:
+        patches = {uuid: {entry["path"]: entry["value"] for entry in patch} for uuid, patch in body.items()}
+        for values in patches.values():
             if version != "accelerator 2.1" or set(values) != _BOUND_FIELDS:
                 return _fault(400, f"fields {sorted(values)} at {version}")
+            if any(_of(arq, values["/instance_uuid"]) for arq in self.arqs.values()):
+                return _fault(400, "Couldn't apply patch. Reason: The instance already has accelerator requests.")
+        for uuid, values in patches.items():
             if uuid not in self.arqs:
                 return _fault(404, "no such ARQ")
-            if any(_of(arq, values["/instance_uuid"]) for other, arq in self.arqs.items() if other not in body):
-                return _fault(400, "the server has accelerator requests already")
-            if self.arqs[uuid]["state"] != "Initial":
-                return _fault(400, "bound already")
-        for uuid, patch in body.items():
-            values = {entry["path"][1:]: entry["value"] for entry in patch}
-            self.projects.add(values.pop("project_id"))
-            self.arqs[uuid] |= values | {"state": "BindStarted"}
+            self.arqs[uuid] |= {path[1:]: value for path, value in values.items()} | {"state": "BindStarted"}
+            if self.instant:
+                self.resolve()
         return 202, None
-
-    def _delete(self, uuid: str) -> tuple[int, Doc | None]:
-        if uuid not in self.arqs:
-            return _fault(404, "no such ARQ")
-        if self.arqs[uuid]["instance_uuid"]:
-            return _fault(409, "a server's ARQs are deleted by their server, which frees the devices")
-        del self.arqs[uuid]
-        return 204, None
 
     @property
     def binding(self) -> list[Doc]:
@@ -121,7 +128,7 @@ class Cyborg:
         told = []
         for arq in self.binding:
             failed = arq["device_rp_uuid"] in self.refuses
-            handle = {} if failed else {"attach_handle_type": "PCI", "attach_handle_info": {"bus": "3b"}}
+            handle = {} if failed else {"attach_handle_type": "PCI", "attach_handle_info": ADDRESS}
             arq |= {"state": "BindFailed" if failed else "Bound"} | handle
             told.append(
                 {
@@ -151,4 +158,4 @@ def _of(arq: Doc, server: str | None) -> bool:
 
 
 def _fault(status: int, words: str) -> tuple[int, Doc]:
-    return status, {"error_message": {"faultstring": words}}
+    return status, {"error_message": json.dumps({"faultcode": "Client", "faultstring": words}).decode()}

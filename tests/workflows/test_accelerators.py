@@ -22,6 +22,7 @@ from kilonova.db.queries import build_requests, servers
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.cloud import QUOTAS, Cloud
+from tests.workflows.fake_cyborg import ADDRESS
 from tests.workflows.harness import Crash
 from tests.workflows.invariants import allocations, assert_stable, get_live_servers
 from tests.workflows.lease_takeover import take_over_workflows
@@ -70,8 +71,8 @@ def test_a_server_gets_the_devices_of_its_profile_on_its_host(cloud: Cloud, monk
         [(fpga, server.node), (fpga, server.node), (gpu, server.node)]
     )
     assert {one[1:] for one in allocations(cloud) if one[1] in (fpga, gpu)} == {(fpga, "FPGA", 2), (gpu, "PGPU", 1)}
-    assert cloud.cyborg.projects == {server.project_id}
-    assert [one["attach_handle_info"] for one in given[0].accelerators] == [{"bus": "3b"}] * 3
+    assert {arq["project_id"] for arq in cloud.cyborg.arqs.values()} == {server.project_id}
+    assert [one["attach_handle_info"] for one in given[0].accelerators] == [ADDRESS] * 3
     delete_all_servers(cloud)
     assert cloud.cyborg.arqs == {}
 
@@ -171,6 +172,19 @@ def test_a_binding_that_never_ends_is_waited_for_as_long_as_set(clouds: Callable
     assert server.vm_state == "error"
     assert 99.9 <= cloud.clock.seconds - begun < 130
     assert "were not bound within 100 seconds" in fault(cloud, server.uuid)
+
+
+def test_a_server_does_not_start_with_only_some_of_its_devices(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    bind = HttpAccelerators.bind
+
+    def interrupted(accelerators: Any, bindings: Any) -> None:
+        bind(accelerators, bindings[:1])
+        raise RemoteUnavailable(service="accelerator", reason="HTTP 500")
+
+    monkeypatch.setattr(HttpAccelerators, "bind", interrupted)
+    (server,) = run_scenario(add_accelerators(cloud), accelerated).values()
+    assert (server.vm_state, cloud.spawns, cloud.cyborg.arqs) == ("error", [], {})
+    assert "were not bound within" in fault(cloud, server.uuid)
 
 
 def test_polling_makes_up_for_a_lost_event(cloud: Cloud) -> None:

@@ -169,7 +169,9 @@ def _check_binding(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Out
     ]
     if failed:
         raise AcceleratorsNotBound(arqs=", ".join(failed), why="could not be bound")
-    pending = [arq["uuid"] for arq in requests if arq["state"] != BOUND]
+    # Cyborg binds ARQs one by one, and lists only those for the server that it has begun to bind.
+    bound = {arq["uuid"] for arq in requests if arq["state"] == BOUND}
+    pending = sorted({arq["uuid"] for arq in (*requests, *(run.notes.get(_CREATED) or ()))} - bound)
     if requests and not pending:
         return Done({"arqs": [_describe(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]})
     remaining = api.settings.arq_binding_timeout - run.elapsed
