@@ -29,7 +29,7 @@ from kilonova.bus import calls
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.interface import Bus
-from kilonova.core import phases
+from kilonova.core import phases, tracing
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
@@ -267,8 +267,10 @@ class Dispatcher:
     def _execute(self, job: _Job) -> CommandReport:
         ticket: CommandId = job.asked.ticket
         spent: phases.Phases = {}
+        attributes = {"kilonova.server.id": ticket.server, "kilonova.host": ticket.host}
+        span = tracing.start_span(f"command {job.command.row.name}", job.ctx.traceparent, attributes)
         try:
-            with phases.collected(spent):
+            with span, phases.collected(spent):
                 report = CommandReport(ticket, True, job.command.run(self._driver, self._claims, job.asked))
             LOG.info("%s of server %s on %s done", job.command.row.name, ticket.server, ticket.host)
         except TryAgain:

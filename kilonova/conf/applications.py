@@ -31,6 +31,7 @@ from kilonova.conf import (
     scheduler,
     service_clients,
     simulated,
+    tracing,
 )
 
 Options = Mapping[str, tuple[cfg.Opt, ...]]
@@ -40,6 +41,7 @@ _SHARED: Options = {
     "oslo_middleware": middleware.OSLO_MIDDLEWARE,
     "cors": middleware.CORS,
     "prometheus": prometheus.OPTS,
+    "tracing": tracing.OPTS,
 }
 
 COMPUTE: Options = {

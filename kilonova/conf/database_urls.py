@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.conf.errors import ConfigError
+from kilonova.conf.url_templates import expand_database_url
 from kilonova.core.errors import Invalid
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ def open_database(conf: Any, group: str) -> Database:
 def build_opener(conf: Any, group: str = "database") -> Callable[[str], Database]:
     """Return a function that opens a database URL with a group's pool options.
 
-    It is used for cells, whose URLs come from the cell registry.
+    It is used for cells, whose URLs come from the cell registry and may be templates.
     """
     from kilonova.sql.engine import Database
 
@@ -76,7 +77,7 @@ def build_opener(conf: Any, group: str = "database") -> Callable[[str], Database
     synchronous = conf.sqlite_synchronous
     if options.pool_timeout is not None:
         pool["pool_timeout"] = max(0, options.pool_timeout)
-    return lambda url: Database(url, synchronous=synchronous, **pool)
+    return lambda url: Database(expand_database_url(url, options.connection), synchronous=synchronous, **pool)
 
 
 def _build_sqlite_url(conf: Any, name: str) -> str:

@@ -249,7 +249,7 @@ WARNING: Final = (
     Unsupported("notifications.include_share_mapping", _NOTIFIERS, "notifications list no shares"),
     Unsupported("DEFAULT.publish_errors", PROCESSES, "errors are logged, but not sent as notifications"),
     *(
-        Unsupported(f"{group}.enabled", PROCESSES, "requests are not traced")
+        Unsupported(f"{group}.enabled", PROCESSES, "[tracing] enabled and the OTEL_* variables configure tracing")
         for group in ("profiler", "oslo_middleware_tracing")
     ),
     *(

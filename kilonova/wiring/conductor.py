@@ -58,7 +58,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         raise
     api = shared.create_api_context(journals)
     notifier = shared.notifier
-    conductor_name = conf.host if instance == 1 else f"{conf.host}:{instance}"
+    conductor_name = _build_name(conf, cell, instance)
     engine = Conductor(
         api,
         WORKFLOWS,
@@ -97,6 +97,12 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         parts.append(reconcilers)
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
     return _create_process(conf, instance, parts, shared, process_meters)
+
+
+def _build_name(conf: Any, cell: str | None, instance: int) -> str:
+    """Return a conductor's unique name. Installers run one with cell0 in `[database]` on the host of a cell's."""
+    host = f"{conf.host}:cell0" if cell is None and conf.database.connection else conf.host
+    return host if instance == 1 else f"{host}:{instance}"
 
 
 def _create_process(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
@@ -13,7 +14,7 @@ from kilonova.consoleproxy.settings import from_conf
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.wiring.process_components import Cloud, Part, mount_apps
-from kilonova.wiring.region_connections import open_region
+from kilonova.wiring.region_connections import open_local_cell, open_region
 
 ALL_IN_ONE_PATH = "/console"
 """The URL path of the console proxy in an all-in-one cloud."""
@@ -21,7 +22,9 @@ ALL_IN_ONE_PATH = "/console"
 
 def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     """Assemble the console proxy process, listening on `host` and `port`."""
-    shared = open_region(conf, for_clients=True)
+    has_api_database = conf.api_database.connection or Path(conf.state_path, "api.db").exists()
+    local = conf.database.connection and not has_api_database  # as installers configure the proxy of a cell
+    shared = open_local_cell(conf) if local else open_region(conf, for_clients=True, of_cell=True)
     try:
         proxy = create_console_proxy(conf, shared.create_api_context())
         shared.bus.connect()

@@ -16,13 +16,15 @@ from kilonova.bus import notifications
 from kilonova.bus.interface import BrokerUnavailable, Bus
 from kilonova.bus.transport_url import parse_location
 from kilonova.cells.bus_routing import CellBuses
-from kilonova.cells.cell_databases import API, CELL0, Cells
+from kilonova.cells.cell_databases import API, CELL0, Cells, wrap_local_cell
+from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import database_urls
 from kilonova.conf.load import ConfigError
+from kilonova.conf.url_templates import expand_transport_url
 from kilonova.core import clock, liveness
 from kilonova.core.errors import Invalid, Unavailable
 from kilonova.db.queries import api_transport_url, cell_mappings, hosts
@@ -146,8 +148,6 @@ def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) 
         for database in opened:
             database.dispose()
         raise
-    down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
-    directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)
     urls = _TransportUrls(cells.api, conf.transport_url, region_url)
     bus = CellBuses(
         open_bus(conf, for_clients=for_clients),
@@ -155,17 +155,33 @@ def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) 
         urls.get_url,
         urls.build_cell_finder(cells),
     )
+    return _assemble(conf, opened, cells, bus, of_region=region_url is None)
+
+
+def open_local_cell(conf: Any) -> RegionConnections:
+    """Open only the cell that `[database]` and `transport_url` name, for a console proxy without the API database.
+
+    Raises the schema errors of `open_region`.
+    """
+    database = database_urls.open_database(conf, "database")
+    try:
+        require_cell(database)
+        own = open_bus(conf, for_clients=True)
+    except BaseException:
+        database.dispose()
+        raise
+    cells = wrap_local_cell(database)
+    bus = CellBuses(own, lambda _url: own, lambda _database: None, lambda _agent: next(iter(cells)).uuid)
+    return _assemble(conf, [database], cells, bus, of_region=False)
+
+
+def _assemble(conf: Any, opened: list[Database], cells: Cells, bus: CellBuses, *, of_region: bool) -> RegionConnections:
+    down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
+    directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)
     users = ServiceUsers(conf)
+    clients = build_clients(users.create_client)
     connections = RegionConnections(
-        conf,
-        opened,
-        cells,
-        bus,
-        build_clients(users.create_client),
-        directory,
-        SharedClock(api),
-        region_url is None,
-        users,
+        conf, opened, cells, bus, clients, directory, SharedClock(cells.api), of_region, users
     )
     try:
         connections.clock.start()
@@ -211,6 +227,7 @@ class _TransportUrls:
 
     def __init__(self, api: Database, own: str, region: str | None) -> None:
         self._api, self._own, self._region = api, parse_location(own or ""), region
+        self._configured = own
         self._known: dict[str, str] = {}
 
     def get_url(self, database: str) -> str | None:
@@ -223,8 +240,9 @@ class _TransportUrls:
         if database not in self._known:
             self._known = {row.uuid: row.transport_url for row in cell_mappings.list_all(self._api)}
         address = self._known.get(database)
-        if address in (None, "", "none:///"):
+        if not address or address.startswith("none:"):
             return self._region
+        address = expand_transport_url(address, self._configured)
         return None if parse_location(address) == self._own else address
 
     def build_cell_finder(self, cells: Cells) -> Callable[[str], str | None]:
@@ -244,14 +262,16 @@ class _TransportUrls:
 
 
 def find_own_cell(conf: Any, cells: Cells) -> str | None:
-    """Return the UUID of the cell whose database `[database]` names, or None if the option is not set.
+    """Return the UUID of the cell whose database `[database]` names; None if it is not set, or names cell0.
 
     Raises CellNotMapped, or the schema errors of `open_region` if the cell's schema does not match this release.
     """
     if not conf.database.connection:
         return None
-    for row in cell_mappings.list_all(cells.api):
-        if row.uuid != CELL0 and row.database_connection == conf.database.connection:
-            require_cell(cells.database(row.uuid))
-            return str(row.uuid)
-    raise CellNotMapped(url=mask_password(parse(conf.database.connection)))
+    row = find_configured_cell(cell_mappings.list_all(cells.api), conf.database.connection)
+    if row is None:
+        raise CellNotMapped(url=mask_password(parse(conf.database.connection)))
+    if row.uuid == CELL0:
+        return None
+    require_cell(cells.database(row.uuid))
+    return str(row.uuid)

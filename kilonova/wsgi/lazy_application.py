@@ -20,7 +20,7 @@ from typing import Any, Final
 from kilonova.conf.config_files import add_location
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
-from kilonova.core import errors, log
+from kilonova.core import errors, log, tracing
 from kilonova.http.database_unavailable import RETRY_AFTER
 from kilonova.sql.connectivity import format_error
 from kilonova.sql.transient_errors import to_try_again
@@ -75,6 +75,7 @@ class LazyApplication:
         log.setup(conf, f"kilonova-{self._name}")
         logging.logProcesses = logging.logThreads = True  # log formats of the WSGI server may need them
         findings.log()
+        tracing.setup(conf, f"kilonova-{self._name}")
         app = self._build(conf)
         LOG.info("Process %s serves %s", os.getpid(), self._name)
         return app
