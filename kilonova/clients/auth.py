@@ -19,6 +19,7 @@ from kilonova.core.errors import Invalid
 LOG = logging.getLogger(__name__)
 
 RENEW_BEFORE = 120.0  # a token is renewed this many seconds before it expires
+CATALOG_MAX_AGE = 5.0  # seconds for which a token's catalog proves that a service is missing
 
 
 class CredentialsUnusable(Invalid):
@@ -46,6 +47,7 @@ class ServiceTokens:
         self._lock = threading.Lock()
         self._headers: Mapping[str, str] | None = None
         self._until = 0.0
+        self._fetched_at = 0.0
 
     def headers(self) -> Mapping[str, str]:
         """Return the `X-Auth-Token` header with a valid token.
@@ -75,8 +77,22 @@ class ServiceTokens:
     def endpoint(self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None) -> str:
         """Return the first catalog URL for one of the service types, preferring earlier types and interfaces.
 
+        The catalog comes with the token, so a new token is fetched if the service may have been registered since.
+
         Raises EndpointNotFound and RemoteUnavailable.
         """
+        headers = self.headers()
+        url = self._find_url(types, interfaces, region, name)
+        if url is None and clock.monotonic() - self._fetched_at > CATALOG_MAX_AGE:
+            self.renew(headers)
+            url = self._find_url(types, interfaces, region, name)
+        if url is None:
+            raise EndpointNotFound(service=types[0])
+        return url
+
+    def _find_url(
+        self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None
+    ) -> str | None:
         catalog = self._get_access().service_catalog
         for service_type in types:
             for interface in interfaces:
@@ -84,7 +100,7 @@ class ServiceTokens:
                 urls = catalog.get_urls(**criteria, service_name=name)
                 if urls:
                     return str(urls[0])
-        raise EndpointNotFound(service=types[0])
+        return None
 
     def project_id(self) -> str:
         """Return the project that the token is scoped to. Raises RemoteUnavailable."""
@@ -98,7 +114,8 @@ class ServiceTokens:
     def _fetch(self) -> None:
         access = self._get_access()
         lifetime = (access.expires.replace(tzinfo=None) - clock.utcnow()).total_seconds()
-        self._until = clock.monotonic() + max(lifetime - RENEW_BEFORE, lifetime / 2)
+        self._fetched_at = clock.monotonic()
+        self._until = self._fetched_at + max(lifetime - RENEW_BEFORE, lifetime / 2)
         self._headers = {"X-Auth-Token": str(access.auth_token)}
 
     def _get_access(self) -> Any:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from kilonova.clients.auth import (
+    CATALOG_MAX_AGE,
     CredentialsUnusable,
     ServiceTokens,
     create_password_tokens,
@@ -18,6 +19,7 @@ from kilonova.conf.load import load
 from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from tests.unit.clients.scripted_transport import ScriptedTransport, rest
+from tests.unit.http import fake_keystone
 from tests.unit.http.fake_keystone import URL, Keystone, token
 
 
@@ -134,3 +136,15 @@ def test_the_name_in_catalog_info_must_match(tokens, keystone, tmp_path):
 def test_a_service_that_is_not_in_the_catalog_is_unavailable(tokens: ServiceTokens, keystone: Keystone) -> None:
     with pytest.raises(EndpointNotFound, match="network"):
         create_rest_client(load(warn=False), "neutron", WsgiTransport(keystone), tokens).request("GET", "/x")
+
+
+def test_a_service_that_is_registered_after_the_login_is_found(tokens, keystone, later, monkeypatch):
+    client = create_rest_client(load(warn=False), "glance", WsgiTransport(keystone), tokens)
+    with monkeypatch.context() as patch:
+        patch.setattr(fake_keystone, "CATALOG", [row for row in fake_keystone.CATALOG if row["type"] != "image"])
+        for _ in range(3):
+            with pytest.raises(EndpointNotFound):
+                client.url("")
+    assert keystone.logins == 1
+    later.offset = CATALOG_MAX_AGE + 1
+    assert (client.url(""), keystone.logins) == ("http://image.test/One", 2)
