@@ -91,6 +91,7 @@ class HttpAccelerators:
         """Start binding accelerator requests (ARQs) to devices. All ARQs of a server must be bound in one call.
 
         Raises RemoteInvalid if Cyborg rejects the call, for example because the server already has bound ARQs.
+        Raises RemoteNotFound if an ARQ is gone or has no free device. The ARQs before that one stay bound.
         """
         body = {binding.arq: _build_patch(binding) for binding in bindings}
         self._rest.call("PATCH", _REQUESTS, json=body, version=_WITH_PROJECT)

@@ -354,7 +354,7 @@ def parse_error(response: Response) -> tuple[str, str]:
 def _parse_fault_string(text: str) -> str:
     """Return the message in an error of Cyborg or Ironic, which usually is JSON within a JSON string."""
     try:
-        return str(json.loads(text)["faultstring"])
+        return str(json.loads(text)["faultstring"]).partition("\nTraceback")[0]  # users see it in faults
     except (ValueError, KeyError, TypeError):
         return text
 

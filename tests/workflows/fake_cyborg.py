@@ -28,12 +28,14 @@ class Cyborg:
     """The service as a WSGI callable. refuses: device providers whose binding fails.
 
     instant: bindings complete within the PATCH, as for all devices that Cyborg need not program.
+    attach_handles: how many ARQs can be bound to one provider in that way.
     """
 
     profiles: list[Doc] = field(default_factory=list)
     arqs: dict[str, Doc] = field(default_factory=dict)
     refuses: set[str] = field(default_factory=set)
     instant: bool = False
+    attach_handles: int = 16
 
     def __call__(self, environ: Doc, start_response: Callable[..., Any]) -> Iterable[bytes]:
         raw = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
@@ -115,6 +117,10 @@ class Cyborg:
                 return _fault(404, "no such ARQ")
             self.arqs[uuid] |= {path[1:]: value for path, value in values.items()} | {"state": "BindStarted"}
             if self.instant:
+                used = sum(arq["device_rp_uuid"] == values["/device_rp_uuid"] for arq in self.arqs.values())
+                if used > self.attach_handles:
+                    self.arqs[uuid]["state"] = "BindFailed"
+                    return _fault(404, "AttachHandle not found Matching deployable_id 1\nTraceback (most recent call")
                 self.resolve()
         return 202, None
 

@@ -164,6 +164,13 @@ def test_a_binding_that_fails_ends_the_build_without_another_host(cloud: Cloud) 
     assert sum(call.startswith("accelerator POST") for call in cloud.calls) == 1
 
 
+def test_a_binding_that_fails_within_its_request_frees_the_devices_before_it(cloud: Cloud) -> None:
+    cloud.cyborg.instant, cloud.cyborg.attach_handles = True, 1
+    (server,) = run_scenario(add_accelerators(cloud), accelerated).values()
+    assert (server.vm_state, cloud.spawns, cloud.cyborg.arqs) == ("error", [], {})
+    assert "could not be bound" in fault(cloud, server.uuid)
+
+
 def test_a_binding_that_never_ends_is_waited_for_as_long_as_set(clouds: Callable[..., Cloud]) -> None:
     cloud = add_accelerators(clouds(settings=ComputeSettings(quotas=QUOTAS, arq_binding_timeout=100)))
     cloud.hold_events = True

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from kilonova.clients.accelerators import BOUND, FAILED, INITIAL, Binding
-from kilonova.clients.rest import Doc, EndpointNotFound, RemoteInvalid
+from kilonova.clients.rest import Doc, EndpointNotFound, RemoteInvalid, RemoteNotFound
 from kilonova.compute.accelerators import format_requester_id
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
@@ -151,6 +151,9 @@ def _start_binding(
     ]
     try:
         api.accelerators.bind(bindings)
+    except RemoteNotFound as error:
+        arqs = ", ".join(binding.arq for binding in bindings)
+        raise AcceleratorsNotBound(arqs=arqs, why=f"could not be bound. {error.text.rstrip('.')}") from error
     except RemoteInvalid:
         requests = api.accelerators.list_requests(run.subject)
         if not requests:
