@@ -129,6 +129,17 @@ def test_servers_that_use_one_rule_can_be_detached_if(cloud: Cloud, server: str,
     assert cloud.manila.rules == {}
 
 
+def test_a_deleted_server_does_not_keep_a_rule_in_use(cloud: Cloud, server: str) -> None:
+    (second,) = booted(cloud)
+    act(cloud, second, "os-stop")
+    attach_share(cloud, second, cloud.manila.shares[0]["id"])
+    cloud.run()
+    for one, state in ((server, "active"), (second, "queued_to_deny")):
+        remove(cloud, one)
+        cloud.run()
+        assert list(rule_states(cloud).values()) == [state]
+
+
 def test_the_rule_of_a_former_host_is_deleted_later_if_that_has_failed(
     cloud: Cloud, server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -19,8 +19,8 @@ _SELECT = sa.select(*(_C[name] for name in _FIELDS)).order_by(_C.id)
 
 _INSERT = sa.insert(share_mapping)
 _OF = _SELECT.where(_C.instance_uuid == sa.bindparam("b_server"))
-_OF_SHARE = _SELECT.where(_C.share_id == sa.bindparam("b_share"))
 _ALIVE = sa.exists().where(instances.c.uuid == _C.instance_uuid, instances.c.deleted == sa.false())
+_OF_SHARE = _SELECT.where(_C.share_id == sa.bindparam("b_share"), _ALIVE)
 _OF_DELETED = _SELECT.where(sa.not_(_ALIVE))
 _GRANTED = _SELECT.where(_C.access_to.is_not(None))
 _DELETE = sa.delete(share_mapping).where(_C.uuid == sa.bindparam("b_uuid"))
@@ -57,7 +57,7 @@ def read(connection: Connection, server: str) -> list[ServerShare]:
 
 
 def list_for_share(database: Database, share: str) -> list[ServerShare]:
-    """Return the share mappings of one share, one for each server to which it is attached."""
+    """Return the share mappings of one share, one for each server to which it is attached and that is not deleted."""
     with database.read() as connection:
         return _fetch(connection, _OF_SHARE, {"b_share": share})
 
