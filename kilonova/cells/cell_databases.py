@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import cell_mappings
+from kilonova.sql.connection import ChangeListener
 from kilonova.sql.engine import Database
 
 API = "api"
@@ -55,6 +56,7 @@ class Cells:
         self._lock = threading.Lock()
         self._cells: dict[str, Cell] = {}
         self._addresses: dict[str, str] = {}
+        self._on_change: ChangeListener | None = None
         self.refresh()
 
     def refresh(self) -> None:
@@ -65,11 +67,19 @@ class Cells:
                 old, address = cells.get(row.uuid), row.database_connection
                 url_changed = self._addresses.get(row.uuid) != address
                 database = old.database if old and not url_changed else self._open(address)
+                database.on_change = self._on_change
                 cells[row.uuid], self._addresses[row.uuid] = (
                     Cell(row.uuid, row.name, bool(row.disabled), database),
                     address,
                 )
             self._cells = cells
+
+    def watch(self, on_change: ChangeListener | None) -> None:
+        """Set `Database.on_change` for each cell, also for those that are registered later."""
+        with self._lock:
+            self._on_change = on_change
+            for cell in self._cells.values():
+                cell.database.on_change = on_change
 
     def __iter__(self) -> Iterator[Cell]:
         """Iterate over all cells except cell0."""

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from kilonova.cells.cell_databases import CELL0
+from kilonova.cells.cell_urls import NOT_CONFIGURED, ConfiguredUrls
+from kilonova.conf.url_templates import expand_database_url, expand_transport_url
 from kilonova.core import ids
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
@@ -89,35 +91,48 @@ class DiscoveredCell:
     elsewhere: dict[str, str] = field(default_factory=dict)
 
 
-def map_cell0(api: Database, database_connection: str) -> bool:
+def map_cell0(api: Database, database_connection: str, configured: ConfiguredUrls = NOT_CONFIGURED) -> bool:
     """Register cell0; return False if it is already registered with this database.
 
     Raises Cell0Exists and AddressUnusable.
     """
-    urls.parse(database_connection)
+    _check_urls(CELL0, NO_TRANSPORT, database_connection, configured)
     with api.write() as connection:
         row = cell_mappings.find(connection, CELL0)
         if row is None:
             cell_mappings.insert(connection, _build_row(CELL0, CELL0_NAME, NO_TRANSPORT, database_connection))
             return True
-    if row.database_connection != database_connection:
+    if configured.show_database_url(row.database_connection) != configured.show_database_url(database_connection):
         raise Cell0Exists(address=mask_database_url(row.database_connection))
     return False
 
 
 def create(
-    api: Database, *, name: str | None, transport_url: str, database_connection: str, disabled: bool = False
+    api: Database,
+    *,
+    name: str | None,
+    transport_url: str,
+    database_connection: str,
+    disabled: bool = False,
+    configured: ConfiguredUrls = NOT_CONFIGURED,
 ) -> str:
     """Register a cell and return its UUID. Raises CellExists, TransportInvalid and AddressUnusable."""
-    _check_urls(transport_url, database_connection)
     uuid = ids.new_uuid()
+    _check_urls(uuid, transport_url, database_connection, configured)
     with api.write() as connection:
-        _check_urls_unused(connection, uuid, transport_url, database_connection)
+        _check_urls_unused(connection, uuid, transport_url, database_connection, configured)
         cell_mappings.insert(connection, _build_row(uuid, name, transport_url, database_connection, disabled))
     return uuid
 
 
-def update(api: Database, uuid: str, *, disabled: bool | None = None, **values: str) -> None:
+def update(
+    api: Database,
+    uuid: str,
+    *,
+    disabled: bool | None = None,
+    configured: ConfiguredUrls = NOT_CONFIGURED,
+    **values: str,
+) -> None:
     """Change a cell's name, transport_url, database_connection or disabled flag.
 
     Raises CellNotFound, Cell0UpdateInvalid, and the errors of `create`.
@@ -128,8 +143,8 @@ def update(api: Database, uuid: str, *, disabled: bool | None = None, **values: 
             raise Cell0UpdateInvalid
         transport = values.get("transport_url", row.transport_url)
         database = values.get("database_connection", row.database_connection)
-        _check_urls(transport, database)
-        _check_urls_unused(connection, uuid, transport, database)
+        _check_urls(uuid, values.get("transport_url"), values.get("database_connection"), configured)
+        _check_urls_unused(connection, uuid, transport, database, configured)
         changed = dict(values) | ({} if disabled is None else {"disabled": disabled})
         if changed:
             cell_mappings.update(connection, uuid, changed)
@@ -240,14 +255,19 @@ def _get_cell(connection: Any, uuid: str) -> Any:
     return row
 
 
-def _check_urls(transport_url: str, database_connection: str) -> None:
-    urls.parse(database_connection)
-    scheme, separator, _ = transport_url.partition("://")
-    if not scheme or not separator:
-        raise TransportInvalid(address=mask_transport_url(transport_url))
+def _check_urls(uuid: str, transport_url: str | None, database_url: str | None, configured: ConfiguredUrls) -> None:
+    """Check the URLs that are given. Raises ConfigError for a template that cannot be filled in."""
+    if database_url is not None:
+        urls.parse(expand_database_url(database_url, configured.database))
+    if transport_url is not None and not (uuid == CELL0 and transport_url.startswith("none:")):
+        scheme, separator, _ = expand_transport_url(transport_url, configured.transport).partition("://")
+        if not scheme or not separator:
+            raise TransportInvalid(address=mask_transport_url(transport_url))
 
 
-def _check_urls_unused(connection: Any, uuid: str, transport_url: str, database_connection: str) -> None:
+def _check_urls_unused(
+    connection: Any, uuid: str, transport_url: str, database_connection: str, configured: ConfiguredUrls
+) -> None:
     """Raise CellExists if another cell has this database URL or transport URL.
 
     Two cells with the same URL would mix up their servers or messages.
@@ -255,10 +275,10 @@ def _check_urls_unused(connection: Any, uuid: str, transport_url: str, database_
     for row in cell_mappings.read_all(connection):
         if row.uuid == uuid:
             continue
-        if row.database_connection == database_connection:
+        if configured.show_database_url(row.database_connection) == configured.show_database_url(database_connection):
             masked = mask_database_url(database_connection)
             raise CellExists(cell=row.uuid, name=row.name or "no name", what="database", address=masked)
-        if row.transport_url == transport_url:
+        if configured.show_transport_url(row.transport_url) == configured.show_transport_url(transport_url):
             masked = mask_transport_url(transport_url)
             raise CellExists(cell=row.uuid, name=row.name or "no name", what="transport URL", address=masked)
 

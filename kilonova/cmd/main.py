@@ -69,6 +69,7 @@ GROUPS = (
         "host": "drain a host for maintenance, and move its servers back",
         "aggregates": "check host aggregates for mistakes; sync them to Placement",
         "reconcile": "list the automatic repairs and their findings, or apply them",
+        "nova-commands": "create nova-compute and Nova's other programs for installers",
     }),
     CommandGroup("services", "Run a single service", {
         "api": "run the Compute API",
@@ -132,7 +133,7 @@ def script() -> NoReturn:
 def import_command(name: str) -> ModuleType:
     """Import the module of a subcommand."""
     package = next(group.package for group in GROUPS if name in group.commands)
-    return importlib.import_module(f"kilonova.cmd.{package}.{name}")
+    return importlib.import_module(f"kilonova.cmd.{package}.{name.replace('-', '_')}")
 
 
 def _complete() -> None:

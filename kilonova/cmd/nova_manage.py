@@ -1,52 +1,79 @@
-"""A `nova-manage` console script that translates its arguments to `kilonova` commands.
+"""`nova-manage`: Nova's management commands, with Nova's options and exit codes.
 
-These commands are supported:
-    nova-manage [--config-file FILE] cell_v2 ACTION …    is    kilonova cell ACTION …
-    nova-manage [--config-file FILE] db sync|version     is    kilonova db sync|version --cell
-                                     … archive_deleted_rows|purge is kilonova db archive_deleted_rows|purge
-    nova-manage [--config-file FILE] api_db sync|version is    kilonova db sync|version --api
-    nova-manage [--config-file FILE] placement audit     is    kilonova placement audit
-                                     … heal_allocations  is    kilonova placement heal --check missing
-                                     … sync_aggregates   is    kilonova aggregates sync
-
-Exit codes are Nova's for `placement`, `archive_deleted_rows` and `purge`, and otherwise those of `kilonova`;
-2 for an unknown category or action, 127 for unsupported options of `placement`.
+Errors for which Nova has no exit code of their own give 255, because 1 often means "run me again" or "work was done".
+The command prints its results and writes no log.
 """
 
 from __future__ import annotations
 
+import argparse
 import sys
+import traceback
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
+from dataclasses import dataclass
+from functools import partial
 from typing import Final, NoReturn
 
 from kilonova.cmd import main
+from kilonova.cmd.nova import global_options, manage_cells, manage_db, manage_limits, manage_placement, manage_servers
+from kilonova.cmd.nova.global_options import EXIT_FAILED
+from kilonova.cmd.support import database_actions
+from kilonova.cmd.support.config_options import print_notice
+from kilonova.conf.errors import ConfigError
 from kilonova.core import stack_dump
+from kilonova.core.errors import KilonovaError
+from kilonova.core.escaping import to_printable
 
-_VALUES: Final = ("--config-file", "--wait")
-_IGNORED: Final = ("--debug", "-d", "--verbose", "-v")
-_IGNORED_VALUES: Final = ("--log-file", "--log-dir")
+_PROGRAM: Final = "nova-manage"
+_EXIT_UNSUPPORTED: Final = 127
+_NO_REFRESH: Final = "attachments are not refreshed in place. Shelve, offload and unshelve the server instead"
+_REFUSED: Final = {
+    ("db", "ironic_compute_node_move"): (EXIT_FAILED, "Kilonova has no driver for Ironic"),
+    ("volume_attachment", "get_connector"): (1, _NO_REFRESH),
+    ("volume_attachment", "refresh"): (1, _NO_REFRESH),
+}
+"""Nova's actions that Kilonova does not have, with their exit code and the reason."""
+
+
+@dataclass(frozen=True)
+class Category:
+    """A category of actions.
+
+    run: takes the category's name, the configuration options and the remaining words, and returns the exit code.
+    failure: the exit code of an unexpected error.
+    """
+
+    run: Callable[[str, list[str], list[str]], int]
+    failure: int = EXIT_FAILED
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Translate the arguments and run the equivalent `kilonova` command."""
+    """Run the action that the arguments name, and return its exit code."""
+    parser = _build_parser()
+    parsed = parser.parse_args(arguments)
+    name, rest = (parsed.words[0] if parsed.words else None), parsed.words[1:]
+    if name in (None, "help"):
+        parser.print_help(sys.stdout if name else sys.stderr)
+        return 0 if name else 2
+    if name == "version":
+        print(global_options.format_version())
+        return 0
+    if name not in CATEGORIES:
+        return _fail(f"Unknown category {name}. Choose from {', '.join(CATEGORIES)}.", 2)
+    if rest and (refused := _REFUSED.get((name, rest[0]))):
+        return _fail(f"`{name} {rest[0]}` is not supported: {refused[1]}.", refused[0])
+    category = CATEGORIES[name]
     try:
-        return _run(arguments)
-    except OptionsUnsupported as error:
-        print(f"nova-manage: {error}", file=sys.stderr)
-        return _EXIT_UNSUPPORTED
-
-
-def _run(arguments: Sequence[str]) -> int:
-    options, words = _split_global_options(list(arguments))
-    if words[:1] in ([], ["help"]) or arguments[:1] in (["-h"], ["--help"]):
-        print(_format_usage(), file=sys.stdout if arguments else sys.stderr)
-        return 0 if arguments else 2
-    category, rest = words[0], words[1:]
-    if category not in CATEGORIES:
-        print(f"nova-manage: Unknown category {category}. Choose from {', '.join(CATEGORIES)}.", file=sys.stderr)
-        return 2
-    return main.main(CATEGORIES[category](options, rest))
+        return category.run(name, _list_options(parsed, rest), rest)
+    except (manage_placement.OptionsUnsupported, global_options.ConfigDirMissing) as error:
+        return _fail(str(error), _EXIT_UNSUPPORTED)
+    except (KilonovaError, ConfigError) as error:
+        return _fail(str(error), category.failure)
+    except BrokenPipeError:  # standard output was closed, for example by `grep -q`
+        return category.failure
+    except Exception:
+        traceback.print_exc()
+        return category.failure
 
 
 def script() -> NoReturn:
@@ -55,101 +82,62 @@ def script() -> NoReturn:
     sys.exit(run(sys.argv[1:]))
 
 
-def _split_global_options(words: list[str]) -> tuple[list[str], list[str]]:
-    """Split the arguments into global options, without the ignored ones, and the command (such as `db sync`)."""
-    options: list[str] = []
-    while words and words[0].startswith("-"):
-        word = words.pop(0)
-        name, separator, value = word.partition("=")
-        values = [] if separator or name in _IGNORED or not words else [words.pop(0)]
-        if name == "--config-dir":
-            options += [f"--config-file={path}" for path in _list_config_dir(value or "".join(values))]
-        elif name not in (*_IGNORED, *_IGNORED_VALUES):
-            options += [word, *values]
-    return options, words
+def _build_parser() -> argparse.ArgumentParser:
+    text = "Nova's management commands for Kilonova. `nova-manage CATEGORY --help` shows the actions of a category."
+    parser = global_options.build_parser(_PROGRAM, text)
+    parser.add_argument("--wait", metavar="SECONDS", help="seconds to wait for a database to become reachable")
+    parser.add_argument("--verbose", "-v", action="store_true", help=argparse.SUPPRESS)
+    text = f"{', '.join(CATEGORIES)} or version, followed by an action and its options"
+    parser.add_argument("words", nargs=argparse.REMAINDER, metavar="CATEGORY", help=text)
+    return parser
 
 
-def _list_config_dir(name: str) -> list[Path]:
-    """Return the *.conf files of a directory in oslo.config's order. Raises OptionsUnsupported if it is missing."""
-    if not name or not Path(name).is_dir():
-        raise OptionsUnsupported(f"--config-dir takes a directory, but got {name or 'nothing'}.")
-    return sorted(Path(name).glob("[!.]*.conf"))
+def _list_options(parsed: argparse.Namespace, rest: list[str]) -> list[str]:
+    """Return the global options as those of a `kilonova` command."""
+    names = {word.partition("=")[0] for word in rest}
+    has_own_files = not parsed.sources and not names.isdisjoint(("--config-file", "--state-dir"))
+    files = [] if has_own_files else global_options.list_command_files(_PROGRAM, parsed)
+    options = [word for path in files for word in ("--config-file", str(path))]
+    return options if parsed.wait is None else [*options, "--wait", parsed.wait]
 
 
-def _translate_cell_v2(options: list[str], rest: list[str]) -> list[str]:
-    return ["cell", *options, *rest]
+def _fail(text: str, code: int) -> int:
+    print_notice(f"{_PROGRAM}: {to_printable(text, keep_lines=True)}")
+    return code
 
 
-def _build_db_translator(kind: str) -> Callable[[list[str], list[str]], list[str]]:
-    def words(options: list[str], rest: list[str]) -> list[str]:
-        if rest[:1] in (["archive_deleted_rows"], ["purge"]):
-            return ["db", *options, *rest, "--exit-codes", "nova"]
-        chosen = [] if not rest or rest[0].startswith("-") or "--local_cell" in rest else [f"--{kind}"]
-        return ["db", *options, *rest[:1], *chosen, *rest[1:]]
+def _build_category(actions: Mapping[str, database_actions.Action], failure: int = EXIT_FAILED) -> Category:
+    def run_action(name: str, options: list[str], rest: list[str]) -> int:
+        parser = argparse.ArgumentParser(prog=f"{_PROGRAM} {name}")
+        database_actions.configure(parser, actions)
+        parsed = parser.parse_args([*options, *rest])
+        return database_actions.run(actions[parsed.action], parsed, program=_PROGRAM, failure=failure)
 
-    return words
-
-
-class OptionsUnsupported(ValueError):
-    """An action's options are unsupported or cannot be combined. The message is a full sentence."""
+    return Category(run_action, failure)
 
 
-_EXIT_UNSUPPORTED: Final = 127
-_AUDIT: Final = {"--delete": ("--fix", "--check", "orphan"), "--resource_provider": ("--provider",)}
-_HEAL: Final = {"--instance": ("--consumer",), "--skip-port-allocations": ()}
-_UNSUPPORTED_OPTIONS: Final = {
-    "--cell": "--cell is not supported: the servers of all cells are read from the API",
-    "--force": "--force is not supported: existing allocations are never overwritten",
+def _run_db(kind: str, name: str, options: list[str], rest: list[str]) -> int:
+    parser = argparse.ArgumentParser(prog=f"{_PROGRAM} {name}")
+    manage_db.configure(parser, kind)
+    return manage_db.run(parser.parse_args([*options, *rest]), kind)
+
+
+def _run_placement(_name: str, options: list[str], rest: list[str]) -> int:
+    if not rest or (rest[0].startswith("-") and rest[0] not in ("-h", "--help")):
+        return _fail("`placement` needs an action: audit, heal_allocations or sync_aggregates.", 2)
+    return main.main(manage_placement.translate(options, rest))
+
+
+CATEGORIES: Final[Mapping[str, Category]] = {
+    "api_db": Category(partial(_run_db, "api")),
+    "cell_v2": _build_category(manage_cells.ACTIONS),
+    "db": Category(partial(_run_db, "cell")),
+    "placement": Category(_run_placement),
+    "libvirt": _build_category(manage_servers.LIBVIRT, 1),
+    "volume_attachment": _build_category(manage_servers.VOLUME_ATTACHMENT, 1),
+    "image_property": _build_category(manage_servers.IMAGE_PROPERTY, 1),
+    "limits": _build_category(manage_limits.ACTIONS, 1),
 }
-
-
-def _translate_placement(options: list[str], rest: list[str]) -> list[str]:
-    """Translate a `nova-manage placement` command to `kilonova` arguments. Raises OptionsUnsupported."""
-    action, words = (rest[0] if rest else ""), [word for word in rest[1:] if word not in _IGNORED]
-    if action == "audit":
-        return ["placement", *options, "audit", "--exit-codes", "audit", *_translate_options(words, _AUDIT)]
-    if action == "heal_allocations":
-        _check_heal(words)
-        own = ("--exit-codes", "heal_allocations", "--check", "missing")
-        return ["placement", *options, "heal", *own, *_translate_options(words, _HEAL)]
-    if action == "sync_aggregates":
-        return ["aggregates", *options, "sync", *words]
-    return ["placement", *options, *rest[:1], *words]
-
-
-def _translate_options(words: list[str], table: Mapping[str, tuple[str, ...]]) -> list[str]:
-    translated: list[str] = []
-    for word in words:
-        name, separator, value = word.partition("=")
-        replacement = table.get(name)
-        translated += [word] if replacement is None else [*replacement, *([value] if separator else [])]
-    return translated
-
-
-def _check_heal(words: list[str]) -> None:
-    names = [word.partition("=")[0] for word in words]
-    for name, text in _UNSUPPORTED_OPTIONS.items():
-        if name in names:
-            raise OptionsUnsupported(f"{text}.")
-    if "--max-count" in names:
-        at = names.index("--max-count")
-        value = words[at].partition("=")[2] or (words[at + 1] if at + 1 < len(words) else "")
-        if not (value.isascii() and value.isdigit() and int(value)):
-            raise OptionsUnsupported(f"--max-count takes a number above 0, but got {value or 'nothing'}.")
-
-
-CATEGORIES: Final[dict[str, Callable[[list[str], list[str]], list[str]]]] = {
-    "cell_v2": _translate_cell_v2,
-    "db": _build_db_translator("cell"),
-    "api_db": _build_db_translator("api"),
-    "placement": _translate_placement,
-}
-
-
-def _format_usage() -> str:
-    return "usage: nova-manage [--config-file FILE] {cell_v2,db,api_db,placement} ACTION [options]\n\n" + (
-        "`nova-manage CATEGORY --help` shows a category's actions. See also `kilonova --help`."
-    )
 
 
 if __name__ == "__main__":

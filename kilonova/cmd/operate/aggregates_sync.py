@@ -36,7 +36,7 @@ class SyncResult:
 def run(arguments: argparse.Namespace) -> int:
     """Add all missing hosts to Placement's aggregates. Return the exit code of the first failure, or 0."""
     try:
-        cloud = open_cloud(arguments, config_options.load(arguments, "placement"))
+        cloud = open_cloud(arguments, config_options.load(arguments))
         if isinstance(cloud, str):
             return _report_failure(cloud)
         compute = HttpAggregates(cloud.compute)

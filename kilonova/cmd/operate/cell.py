@@ -1,7 +1,7 @@
 """`kilonova cell`: registers cells and maps hosts to them.
 
 Names, options and exit codes are those of `nova-manage cell_v2`. URLs that are not given come from the configuration.
-Passwords in URLs are shown only with --verbose.
+They may be templates (`conf.url_templates`). Passwords in URLs are shown only with --verbose.
 """
 
 from __future__ import annotations
@@ -9,17 +9,15 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import config_options, table_output
-from kilonova.core.errors import KilonovaError
+from kilonova.cmd.support import database_actions, table_output
+from kilonova.cmd.support.database_actions import Action, Option, build_flag
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
 
 if TYPE_CHECKING:
+    from kilonova.cells.cell_urls import ConfiguredUrls
     from kilonova.sql.engine import Database
-
-Option = tuple[tuple[str, ...], Mapping[str, Any]]
 
 NAME: Final[Option] = (("--name",), {"help": "name of the cell"})
 TRANSPORT: Final[Option] = (
@@ -36,62 +34,20 @@ VERBOSE: Final[Option] = (
 )
 
 
-def _build_uuid_option(*, required: bool) -> Option:
+def build_uuid_option(*, required: bool) -> Option:
+    """Build the option --cell_uuid."""
     options = {"dest": "cell_uuid", "required": required, "metavar": "UUID", "help": "the cell's uuid"}
     return ("--cell_uuid", "--cell-uuid"), options
 
 
-def _build_flag(name: str, text: str) -> Option:
-    return (name,), {"action": "store_true", "help": text}
-
-
-@dataclass(frozen=True)
-class Action:
-    """A subcommand of `kilonova cell`, with its help text, handler and options.
-
-    codes: exit codes by error code; all other errors give 1.
-    table: whether it prints a table and takes --format.
-    """
-
-    text: str
-    run: Callable[[argparse.Namespace, Any, Database], int]
-    options: tuple[Option, ...] = ()
-    codes: Mapping[str, int] = field(default_factory=dict)
-    table: bool = False
-
-
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
-    config_options.add_options(parser)
-    actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
-    for name, action in ACTIONS.items():
-        child = actions.add_parser(name, help=action.text, description=action.text[0].upper() + action.text[1:] + ".")
-        config_options.add_options(child, inner=True)
-        for names, options in action.options:
-            child.add_argument(*names, **options)
-        if action.table:
-            table_output.add_format_option(child)
+    database_actions.configure(parser, ACTIONS)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the chosen action on the API database, whose tables must exist, and return the exit code."""
-    from kilonova.conf import database_urls
-    from kilonova.db.schema_sync import require_api
-    from kilonova.sql import connectivity
-
-    action = ACTIONS[arguments.action]
-    conf = config_options.load(arguments)
-    api = database_urls.open_database(conf, "api_database")
-    try:
-        connectivity.wait(api, arguments.wait, report=config_options.print_notice)
-        with connectivity.translate_errors(api):
-            require_api(api)
-            return action.run(arguments, conf, api)
-    except KilonovaError as error:
-        print(f"kilonova: {error.text}", file=sys.stderr)
-        return action.codes.get(error.code, 1)
-    finally:
-        api.dispose()
+    """Run the chosen action and return its exit code."""
+    return database_actions.run(ACTIONS[arguments.action], arguments)
 
 
 def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
@@ -99,7 +55,7 @@ def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.conf import database_urls
 
     address = arguments.database_connection or database_urls.get_cell0_url(conf)
-    registered = registry.map_cell0(api, address)
+    registered = registry.map_cell0(api, address, _read_template_values(conf))
     print(f"cell0 {'is registered' if registered else 'was registered already'}: {mask_database_url(address)}")
     return 0
 
@@ -110,17 +66,20 @@ def _create(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     uuid = registry.create(
         api,
         name=arguments.name,
-        transport_url=_get_transport_url(arguments, conf),
+        transport_url=get_transport_url(arguments, conf),
         disabled=arguments.disabled,
-        database_connection=_get_database_url(arguments, conf),
+        database_connection=get_database_url(arguments, conf),
+        configured=_read_template_values(conf),
     )
     if arguments.verbose:
         print(uuid)
     return 0
 
 
-def _list(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
+def _list(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
+
+    configured = _read_template_values(conf)
 
     def display(mask: Callable[[str], str], address: str) -> str:
         return address if arguments.verbose else mask(address)
@@ -129,8 +88,8 @@ def _list(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
         (
             row.name,
             row.uuid,
-            display(mask_transport_url, row.transport_url),
-            display(mask_database_url, row.database_connection),
+            display(mask_transport_url, configured.show_transport_url(row.transport_url)),
+            display(mask_database_url, configured.show_database_url(row.database_connection)),
             bool(row.disabled),
         )
         for row in registry.list_cells(api)
@@ -149,11 +108,11 @@ def _update(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     values = {name: getattr(arguments, name) for name in names if getattr(arguments, name) is not None}
     if not values and not arguments.enable and not arguments.disable:  # take the URLs from the configuration
         values = {
-            "transport_url": _get_transport_url(arguments, conf),
-            "database_connection": _get_database_url(arguments, conf),
+            "transport_url": get_transport_url(arguments, conf),
+            "database_connection": get_database_url(arguments, conf),
         }
     disabled = True if arguments.disable else False if arguments.enable else None
-    registry.update(api, arguments.cell_uuid, disabled=disabled, **values)
+    registry.update(api, arguments.cell_uuid, disabled=disabled, configured=_read_template_values(conf), **values)
     return 0
 
 
@@ -199,7 +158,14 @@ def _delete_host(arguments: argparse.Namespace, conf: Any, api: Database) -> int
     return 0
 
 
-def _get_transport_url(arguments: argparse.Namespace, conf: Any) -> str:
+def _read_template_values(conf: Any) -> ConfiguredUrls:
+    from kilonova.cells.cell_urls import ConfiguredUrls
+
+    return ConfiguredUrls(conf.database.connection, conf.transport_url)
+
+
+def get_transport_url(arguments: argparse.Namespace, conf: Any) -> str:
+    """Return --transport-url, or else the configured URL. Raises AddressMissing."""
     from kilonova.cells.registry import AddressMissing
 
     address = arguments.transport_url or conf.transport_url
@@ -208,7 +174,8 @@ def _get_transport_url(arguments: argparse.Namespace, conf: Any) -> str:
     return str(address)
 
 
-def _get_database_url(arguments: argparse.Namespace, conf: Any) -> str:
+def get_database_url(arguments: argparse.Namespace, conf: Any) -> str:
+    """Return --database_connection, or else the configured URL. Raises AddressMissing."""
     from kilonova.cells.registry import AddressMissing
     from kilonova.conf import database_urls
 
@@ -222,29 +189,29 @@ ACTIONS: Final[Mapping[str, Action]] = {
         (DATABASE[0], {**DATABASE[1], "help": "cell0's database (default [database] connection, ending in _cell0)"}),
     )),
     "create_cell": Action("register a cell", _create, (
-        NAME, TRANSPORT, DATABASE, _build_flag("--disabled", "send no new servers to the cell"),
-        _build_flag("--verbose", "print the new cell's uuid"),
+        NAME, TRANSPORT, DATABASE, build_flag("--disabled", "send no new servers to the cell"),
+        build_flag("--verbose", "print the new cell's uuid"),
     ), {"cell_exists": 2}),
     "list_cells": Action(
-        "show the cells", _list, (_build_flag("--verbose", "show the passwords in URLs"),), table=True,
+        "show the cells", _list, (build_flag("--verbose", "show the passwords in URLs"),), table=True,
     ),
     "update_cell": Action(
         "update a cell; without options, set its URLs from the configuration", _update, (
-            _build_uuid_option(required=True), NAME, TRANSPORT, DATABASE,
-            _build_flag("--disable", "send no new servers to the cell"),
-            _build_flag("--enable", "send new servers to the cell again"),
+            build_uuid_option(required=True), NAME, TRANSPORT, DATABASE,
+            build_flag("--disable", "send no new servers to the cell"),
+            build_flag("--enable", "send new servers to the cell again"),
         ), {"no_such_cell": 1, "cell_exists": 3, "cell0_stays": 5, "database_address_unusable": 2,
             "cell_transport_invalid": 2}),
     "delete_cell": Action("remove a cell from the registry", _delete, (
-        _build_uuid_option(required=True),
-        _build_flag("--force", "delete the cell even if it has hosts or deleted servers"),
+        build_uuid_option(required=True),
+        build_flag("--force", "delete the cell even if it has hosts or deleted servers"),
     ), {"no_such_cell": 1, "cell_has_hosts": 2, "cell_has_servers": 3, "cell_has_deleted_servers": 4}),
     "discover_hosts": Action("map new compute hosts to their cells", _discover, (
-        _build_uuid_option(required=False), _build_flag("--strict", "exit with 1 if no new host is found"),
-        _build_flag("--by-service", "discover hosts by their services, not compute nodes"), VERBOSE,
+        build_uuid_option(required=False), build_flag("--strict", "exit with 1 if no new host is found"),
+        build_flag("--by-service", "discover hosts by their services, not compute nodes"), VERBOSE,
     )),
-    "list_hosts": Action("list the mapped hosts", _list_hosts, (_build_uuid_option(required=False),), table=True),
+    "list_hosts": Action("list the mapped hosts", _list_hosts, (build_uuid_option(required=False),), table=True),
     "delete_host": Action("remove a host that has no servers from its cell", _delete_host, (
-        _build_uuid_option(required=True), (("--host",), {"required": True, "help": "name of the host"}),
+        build_uuid_option(required=True), (("--host",), {"required": True, "help": "name of the host"}),
     ), {"no_such_cell": 1, "no_such_host": 2, "host_elsewhere": 3, "host_has_servers": 4}),
 }  # fmt: skip

@@ -56,6 +56,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
     config_options.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
+    add_schema_actions(actions)
+    db_archive.configure(actions)
+
+
+def add_schema_actions(actions: Any) -> None:
+    """Add the actions `sync` and `version` to the subparsers of a command."""
     for name, text in ACTIONS.items():
         child = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
         config_options.add_options(child, inner=True)
@@ -68,7 +74,6 @@ def configure(parser: argparse.ArgumentParser) -> None:
         child.add_argument(*names, dest="kinds", action="append_const", const=LOCAL, help=text)
         if name == "version":
             table_output.add_format_option(child)
-    db_archive.configure(actions)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -153,18 +158,19 @@ def _list_cell_databases(conf: Any, timeout: float | None) -> Iterator[tuple[str
 
     timeout: seconds to wait for the API database; None to skip the cell registry.
     """
+    from kilonova.cells.cell_urls import find_configured_cell
     from kilonova.conf import database_urls
 
-    addresses = {} if timeout is None else _read_cell_registry(conf, timeout)
+    cells = [] if timeout is None else _read_cell_registry(conf, timeout)
     open_database = database_urls.build_opener(conf)
-    for address, name in addresses.items():
-        yield name, open_database(address)
-    if database_urls.get_url(conf, "database") not in addresses:
+    for cell in cells:
+        yield cell.name or cell.uuid, open_database(cell.database_connection)
+    if find_configured_cell(cells, database_urls.get_url(conf, "database")) is None:
         yield "cell", database_urls.open_database(conf, "database")
 
 
-def _read_cell_registry(conf: Any, timeout: float) -> dict[str, str]:
-    """Return the names of the registered cells by database URL; empty if the API database has no tables yet."""
+def _read_cell_registry(conf: Any, timeout: float) -> list[Any]:
+    """Return the registered cells; none if the API database has no tables yet."""
     from kilonova.cells import registry
     from kilonova.conf import database_urls
     from kilonova.sql import connectivity, migrate
@@ -174,8 +180,8 @@ def _read_cell_registry(conf: Any, timeout: float) -> dict[str, str]:
         connectivity.wait(api, timeout, report=config_options.print_notice)
         with connectivity.translate_errors(api):
             if migrate.get_revision(api) is None:
-                return {}
-            return {row.database_connection: row.name or row.uuid for row in registry.list_cells(api)}
+                return []
+            return registry.list_cells(api)
     finally:
         api.dispose()
 

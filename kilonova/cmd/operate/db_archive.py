@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
-from contextlib import contextmanager
-from datetime import datetime
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import config_options
@@ -23,15 +23,24 @@ _TEXTS: Final = {
     ARCHIVE: "move deleted servers to the archive tables, which the API does not read",
     PURGE: "delete archived servers",
 }
+_DATE_FORMATS: Final = (
+    "%m/%d/%y", "%m/%d/%Y", "%Y/%m/%d", "%b %d %Y", "%B %d %Y", "%d %b %Y", "%a %b %d %H:%M:%S %Y",
+    "%a %b %d %H:%M:%S %Z %Y", "%a %b %d %H:%M:%S %z %Y", "%a %b %d %I:%M:%S %p %Z %Y", "%a %d %b %Y %I:%M:%S %p %Z",
+    "%a, %d %b %Y %H:%M:%S %z",
+)  # fmt: skip
 
 
-def configure(actions: Any) -> None:
-    """Add the `archive_deleted_rows` and `purge` actions to `kilonova db`."""
+def configure(actions: Any, *, raw: bool = False) -> None:
+    """Add the `archive_deleted_rows` and `purge` actions to `kilonova db`.
+
+    raw: leave --before and --max_rows as text, for a caller that has exit codes of its own for invalid values.
+    """
+    parse_date, parse_rows = (str, str) if raw else (parse_datetime, _parse_positive_int)
     for name, text in _TEXTS.items():
         parser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
         config_options.add_options(parser, inner=True)
         add = parser.add_argument
-        add("--before", type=_parse_datetime, metavar="DATE", help="act only on servers deleted before this time (UTC)")
+        add("--before", type=parse_date, metavar="DATE", help="act only on servers deleted before this time (UTC)")
         add(
             "--exit-codes",
             choices=("kilonova", "nova"),
@@ -44,10 +53,11 @@ def configure(actions: Any) -> None:
             add("--all", action="store_true", help="purge all archived servers")
             continue
         text = "maximum number of servers to archive in one batch (default %(default)s)"
-        add("--max_rows", "--max-rows", type=_parse_positive_int, default=1000, metavar="N", help=text)
+        add("--max_rows", "--max-rows", type=parse_rows, default="1000", metavar="N", help=text)
         add("--until-complete", action="store_true", help="repeat until all deleted servers are archived")
         text = "seconds between the batches of --until-complete (default %(default)g)"
         add("--sleep", type=config_options.parse_seconds, default=0.0, metavar="SECONDS", help=text)
+        add("--task-log", action="store_true", help="accepted for compatibility; conductors delete old usage audits")
         add("--purge", action="store_true", help="purge the archive tables after archiving")
 
 
@@ -61,6 +71,8 @@ def _archive(arguments: argparse.Namespace, cells: Cells) -> int:
     from kilonova.compute import archive
     from kilonova.core import clock
 
+    if arguments.task_log:
+        config_options.print_notice("--task-log has nothing to do: conductors delete usage audits after 400 days.")
     before = arguments.before or clock.utcnow()
     count = batch = archive.archive(cells, before, arguments.max_rows)
     while batch and arguments.until_complete:
@@ -117,13 +129,18 @@ def _open_cells(arguments: argparse.Namespace) -> Iterator[Cells]:
         cells.close()
 
 
-def _parse_datetime(text: str) -> datetime:
+def parse_datetime(text: str) -> datetime:
+    """Parse a time in ISO 8601 or as `date` prints it. It is in UTC, unless it names an offset or the local zone."""
     from kilonova.core import clock
 
-    try:
+    with suppress(ValueError):
         return clock.from_iso(text)
-    except ValueError:
-        raise argparse.ArgumentTypeError(f"{text} is not a date such as 2026-01-31 or 2026-01-31T12:00:00") from None
+    for form in _DATE_FORMATS:
+        with suppress(ValueError):
+            parsed = datetime.strptime(text.strip(), form)
+            is_local = "%Z" in form and not {"UTC", "GMT"} & set(text.upper().split())
+            return parsed.astimezone(UTC).replace(tzinfo=None) if is_local or parsed.tzinfo else parsed
+    raise argparse.ArgumentTypeError(f"{text} is not a date such as 2026-01-31 or 2026-01-31T12:00:00")
 
 
 def _parse_positive_int(text: str) -> int:

@@ -64,8 +64,7 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     from kilonova.sql import connectivity, migrate
 
     database = database_urls.open_database(conf, "placement_database")
-    report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
-    report.wants = lambda finding: not arguments.check or finding.check in arguments.check
+    report = _create_report(arguments)
     try:
         connectivity.wait(database, arguments.wait, report=config_options.print_notice)
         with connectivity.translate_errors(database):
@@ -81,6 +80,22 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     finally:
         database.dispose()
     return report.show(arguments.format)
+
+
+def run_without_database(arguments: argparse.Namespace, conf: Any) -> int:
+    """Compare the servers with the allocations that Placement's API shows. conf: the configuration of Compute."""
+    report = _create_report(arguments)
+    try:
+        _check_servers(arguments, conf, None, report)
+    except KilonovaError as error:
+        report.failure = error.text
+    return report.show(arguments.format)
+
+
+def _create_report(arguments: argparse.Namespace) -> AuditReport:
+    report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
+    report.wants = lambda finding: not arguments.check or finding.check in arguments.check
+    return report
 
 
 @dataclass
@@ -199,14 +214,14 @@ def _check_database(database: Database, report: AuditReport) -> None:
         report.add(finding, lambda finding=finding: mend(finding), can=bool(finding.key))  # type: ignore[misc]
 
 
-def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database, report: AuditReport) -> None:
+def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database | None, report: AuditReport) -> None:
     """Compare servers with their allocations, and confirm each difference after a pause.
 
     Surplus allocations are deleted first, which makes room for missing ones.
     """
     from kilonova.cmd.support import operator_clients
     from kilonova.operate import allocation_audit
-    from kilonova.operate.placement import allocations_by_host
+    from kilonova.operate.placement import allocations_by_host, allocations_from_api
 
     services = operator_clients.open_cloud(arguments, conf)
     if isinstance(services, str):
@@ -217,7 +232,11 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database,
             report.failure = text
         return
     cloud = allocation_audit.AllocationAuditor(services.servers, services.placement, timedelta(seconds=arguments.age))
-    first_pass = cloud.find_mismatches(allocations_by_host.iter_pages(database))
+    if database is None:
+        pages = allocations_from_api.iter_pages(services.placement_rest, services.compute)
+    else:
+        pages = allocations_by_host.iter_pages(database)
+    first_pass = cloud.find_mismatches(pages)
     report.notes += _describe_coverage(first_pass, arguments.age)
     first_pass.suspects = [candidate for candidate in first_pass.suspects if _matches_filters(arguments, candidate)]
     for suspect in _recheck(cloud, first_pass, arguments.pause):

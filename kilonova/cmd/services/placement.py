@@ -18,6 +18,7 @@ from kilonova.core.errors import KilonovaError, NotFound
 FILES: Final = (config_options.DEFAULT_FILE, config_options.DEFAULT_FILE.with_name("placement.conf"))
 EXIT_FAILED: Final = 2
 """Exit code of an action that could not finish."""
+_EXIT_NOVA_FAILED: Final = 255
 
 ACTIONS: Final = {
     "db": "create or upgrade Placement's tables",
@@ -70,11 +71,19 @@ def run_action(arguments: argparse.Namespace) -> int:
     if arguments.action == "db":
         words = {"action": arguments.db_action, "kinds": ["placement"], "config_file": _list_config_files(arguments)}
         return db.run(argparse.Namespace(**{**vars(arguments), **words, "inner_config_file": []}))
+    as_nova = getattr(arguments, "exit_codes", "kilonova") != "kilonova"
+    action = _import_action(arguments.action)
     try:
-        return int(_import_action(arguments.action).run(arguments, _load_conf(arguments)))
+        try:
+            conf = _load_conf(arguments)
+        except PlacementDatabaseNotFound:
+            if not as_nova or arguments.only_database:
+                raise
+            return int(action.run_without_database(arguments, config_options.load(arguments)))  # a nova.conf has none
+        return int(action.run(arguments, conf))
     except (KilonovaError, ConfigError) as error:
         print(f"kilonova: {error}", file=sys.stderr)
-        return EXIT_FAILED
+        return _EXIT_NOVA_FAILED if as_nova else EXIT_FAILED
 
 
 def _configure_db(parser: argparse.ArgumentParser) -> None:

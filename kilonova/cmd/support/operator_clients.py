@@ -30,6 +30,7 @@ class CloudClients:
     servers: HttpServers
     placement: HttpPlacement
     compute: RestClient
+    placement_rest: RestClient
 
 
 def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
@@ -49,7 +50,7 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
         if group is None:
             return "there are no credentials: name a cloud with --os-cloud, or set [keystone_authtoken]."
         tokens, transport = users.get_tokens(), users.create_transport(group)
-    region = arguments.region or (login.region if login else None)
+    region = arguments.region or (login.region if login else _get_configured_region(conf))
     interfaces = login.interfaces if login else _INTERFACES
 
     def rest(kind: str) -> RestClient:
@@ -66,7 +67,12 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
         if is_credentials_rejected(error):
             raise
         return error.text
-    return CloudClients(HttpServers(compute), HttpPlacement(placement), compute)
+    return CloudClients(HttpServers(compute), HttpPlacement(placement), compute, placement)
+
+
+def _get_configured_region(conf: Any) -> str | None:
+    """Return the region in which Compute looks for Placement. Placement's own configuration has no such option."""
+    return conf.placement.region_name if "region_name" in conf.placement else None
 
 
 def _find_login(arguments: argparse.Namespace) -> Login | None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import argparse
 import logging
+import os
 import signal
+import socket
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -15,6 +17,7 @@ from kilonova.core import errors
 from kilonova.core.concurrency import threads
 
 if TYPE_CHECKING:
+    from kilonova.conf.review import Review
     from kilonova.wiring import Cloud
 
 LOG = logging.getLogger(__name__)
@@ -49,8 +52,13 @@ def add_options(parser: argparse.ArgumentParser, *, port: int | None = None, ins
         add("--host", default="127.0.0.1", metavar="ADDRESS", help="address to listen on (default %(default)s)")
         add("--port", type=int, default=port, help="port to listen on (default %(default)s)")
     if instances:
-        text = "number that tells such processes on one host apart; keep it across restarts (default %(default)s)"
-        add("--instance", type=int, default=1, metavar="N", help=text)
+        add_instance_option(parser)
+
+
+def add_instance_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option --instance."""
+    text = "number that tells such processes on one host apart; keep it across restarts (default %(default)s)"
+    parser.add_argument("--instance", type=int, default=1, metavar="N", help=text)
 
 
 def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud], *, reloads: bool = False) -> int:
@@ -61,7 +69,6 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
     """
     from kilonova.conf.load import ConfigError, load
     from kilonova.conf.review import review
-    from kilonova.core import log
     from kilonova.http.server.sockets import get_systemd_port
 
     if hasattr(arguments, "port"):
@@ -73,26 +80,61 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
         findings.require_usable()
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
+    return serve(name, conf, findings, build, (lambda: None) if reloads else None)
+
+
+def serve(
+    name: str, conf: Any, findings: Review, build: Callable[[Any], Cloud], on_hangup: Callable[[], None] | None
+) -> int:
+    """Run a service with a loaded configuration until SIGTERM or SIGINT, and return the exit code.
+
+    on_hangup: called on SIGHUP, before the service reloads its data; None lets the signal end the process.
+    """
+    from kilonova.core import log, tracing
+
     log.setup(conf, f"kilonova-{name}")
     findings.log()
     stopped = SignalEvent()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stopped.set())
     reload_requested = SignalEvent()
-    if reloads:
+    if on_hangup is not None:
         signal.signal(signal.SIGHUP, lambda *_: reload_requested.set())
+    notify_socket = os.environ.pop("NOTIFY_SOCKET", None)  # child processes must not inherit it
+    tracing.setup(conf, f"kilonova-{name}")
     service = _start_with_retries(name, conf, build, stopped)
     if service is None:
         return 0
-    if service.reload is not None:
-        threads.start("reload", partial(run_reload_loop, service.reload, reload_requested))
+    if on_hangup is not None:
+        threads.start("reload", partial(run_reload_loop, partial(_reload, on_hangup, service), reload_requested))
     try:
         print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
+        _notify_systemd(notify_socket, "READY=1")
         stopped.wait()
     finally:
+        _notify_systemd(notify_socket, "STOPPING=1")
         service.stop()
+        tracing.shut_down()
     threads.check()
     return 0
+
+
+def _reload(on_hangup: Callable[[], None], service: Cloud) -> None:
+    on_hangup()
+    if service.reload is not None:
+        service.reload()
+
+
+def _notify_systemd(address: str | None, state: str) -> None:
+    """Send a state to the socket of a unit with Type=notify."""
+    if not address:
+        return
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
+            connection.settimeout(_RETRY_SECONDS)
+            connection.sendto(state.encode(), "\0" + address[1:] if address.startswith("@") else address)
+    except OSError as error:
+        LOG.warning("systemd could not be told %s: %s", state, error)
 
 
 def run_reload_loop(reload: Callable[[], None], reload_requested: SignalEvent) -> None:

@@ -10,6 +10,7 @@ from kilonova.bus import calls
 from kilonova.bus.interface import Bus, NoConsumer, RpcTimeout
 from kilonova.bus.rpc_method import Call
 from kilonova.bus.transport_url import parse_location
+from kilonova.cells.cell_urls import ConfiguredUrls
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import service_context
 from kilonova.core.url_masking import mask_transport_url
@@ -29,11 +30,10 @@ def check(report: Report, closing: ExitStack, conf: Any, region: RegionInfo | No
     configured_url = conf.transport_url or ""
     brokers = {parse_location(configured_url): ("", configured_url, _OPTION)}
     for cell in region.cells if region else ():
-        if cell.transport_url.startswith("rabbit:"):
+        url = ConfiguredUrls(transport=configured_url).show_transport_url(cell.transport_url)
+        if url.startswith("rabbit:"):
             fix = f"kilonova cell update_cell --cell_uuid {cell.uuid} --transport-url"
-            brokers.setdefault(
-                parse_location(cell.transport_url), (f" of {get_display_name(cell)}", cell.transport_url, fix)
-            )
+            brokers.setdefault(parse_location(url), (f" of {get_display_name(cell)}", url, fix))
     for address, (suffix, url, fix) in brokers.items():
         opened: list[Bus] = []
         if not report.check(f"broker{suffix}", fix, partial(_connect, closing, conf, url, opened)):

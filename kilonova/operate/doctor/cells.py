@@ -10,6 +10,7 @@ from typing import Any
 
 from kilonova.cells import registry
 from kilonova.cells.cell_databases import CELL0
+from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.conf.database_urls import build_opener
 from kilonova.core import liveness
 from kilonova.db.queries import api_transport_url, hosts, services
@@ -73,8 +74,8 @@ def _check_registry(conf: Any, api: Database, info: RegionInfo) -> str:
         raise CheckFailed("cell0 is not registered.", "kilonova cell map_cell0")
     if not real:
         raise CheckFailed("There is no cell for servers.")
-    if conf.database.connection and conf.database.connection not in [cell.database_connection for cell in real]:
-        raise CheckFailed("No cell is registered with exactly this database URL.", "[database] connection")
+    if conf.database.connection and find_configured_cell(info.cells, conf.database.connection) is None:
+        raise CheckFailed("No cell is registered with this database.", "[database] connection")
     if all(cell.disabled for cell in real):
         raise CheckFailed("All cells are disabled.", f"kilonova cell update_cell --cell_uuid {real[0].uuid} --enable")
     return format_names([get_display_name(cell) for cell in info.cells])

@@ -392,17 +392,18 @@ def test_nova_manage_is_the_same_under_the_names_that_scripts_know(site: Site) -
     uuid = site.manage("cell_v2", "create_cell", "--name=cell1", "--verbose").strip()
     assert uuid in site.manage("cell_v2", "list_cells")
     assert [line.split(":")[0] for line in site.manage("db", "sync", "--local_cell").splitlines()] == ["cell"]
-    assert "| api " in site.manage("api_db", "version")
+    (row,) = json.loads(site.manage("api_db", "version", "--format", "json"))
+    assert site.manage("api_db", "version") == f"{row['newest']}\n"
     site.manage("cell_v2", "discover_hosts", "--strict", code=1)
 
 
 def test_nova_manage_reports_unsupported_commands(site: Site) -> None:
-    site.manage("limits", "migrate_to_unified_limits", code=2)
-    assert "Unknown category limits" in site.err
+    site.manage("network", "list", code=2)
+    assert "Unknown category network" in site.err
     site.manage("placement", "audit", "--verbose", code=1)  # it is there, its database is not
     assert "has no tables yet" in site.err
     with pytest.raises(SystemExit) as left:
-        site.manage("db", "online_data_migrations")
+        site.manage("db", "null_instance_uuid_scan")
     assert left.value.code == 2
 
 
