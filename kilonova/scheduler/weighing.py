@@ -15,6 +15,7 @@ from copy import copy
 import numpy as np
 import numpy.typing as npt
 
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.scheduler.aggregate_values import aggregate_override
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugin_errors import as_no_valid_host
@@ -54,9 +55,13 @@ class Ranking:
 
     def __init__(self, weighers: Sequence[Weigher], request: Request, states: Sequence[HostState]) -> None:
         rows, raw = [], []
+        self._errors: dict[int, NoValidHost] = {}  # by host; they count only if the host passes the filters
         for weigher in weighers:
             with as_no_valid_host("Weigher", weigher.name):
-                values = weigher.weigh(request, states)
+                try:
+                    values = weigher.weigh(request, states)
+                except NoValidHost:
+                    values = [self._weigh_host(weigher, request, index, state) for index, state in enumerate(states)]
             if values is not None:
                 rows.append(weigher)
                 raw.append(values)
@@ -66,6 +71,15 @@ class Ranking:
         self.maximum: Floats = _to_float_array([row.maximum for row in rows])
         self.multipliers: Floats = _build_multipliers(rows, request, states)
         self._reset()
+
+    def _weigh_host(self, weigher: Weigher, request: Request, index: int, state: HostState) -> float:
+        """Return one host's weight. If the weigher raises NoValidHost, keep the error for `compute_scores`."""
+        try:
+            values = weigher.weigh(request, [state])
+        except NoValidHost as error:
+            self._errors.setdefault(index, error.with_traceback(None))
+            return 0.0
+        return values[0] if values is not None else 0.0
 
     def _reset(self) -> None:
         """Discard the scaled weights, so that all of them are recomputed."""
@@ -78,6 +92,7 @@ class Ranking:
         """Return an independent copy, which a scheduling request can modify without affecting the cached ranking."""
         other = copy(self)
         other.raw, other._weighted, other._changed = self.raw.copy(), self._weighted.copy(), set(self._changed)
+        other._errors = dict(self._errors)
         return other
 
     def concatenate(self, more: Ranking) -> Ranking:
@@ -87,21 +102,28 @@ class Ranking:
         if self.multipliers.shape[1] > 1 or more.multipliers.shape[1] > 1:
             both = ((self.multipliers, self.raw), (more.multipliers, more.raw))
             other.multipliers = np.concatenate([np.broadcast_to(part, raw.shape) for part, raw in both], axis=1)
+        other._errors = self._errors | {self.raw.shape[1] + index: error for index, error in more._errors.items()}
         other._reset()
         return other
 
     def update(self, request: Request, index: int, state: HostState) -> None:
         """Weigh the host at `index` again, in its new state."""
+        self._errors.pop(index, None)
         for number, weigher in enumerate(self.weighers):
             with as_no_valid_host("Weigher", weigher.name):
-                values = weigher.weigh(request, [state])
-            self.raw[number, index] = values[0] if values is not None else 0.0
+                self.raw[number, index] = self._weigh_host(weigher, request, index, state)
         self._changed.add(index)
 
     def compute_scores(self, passing: Sequence[int]) -> tuple[Floats, Floats]:
-        """Return the total score of each host at these indices, and each weigher's share. A single host scores 0."""
+        """Return the total score of each host at these indices, and each weigher's share. A single host scores 0.
+
+        Raises NoValidHost if a weigher has raised it for one of several hosts.
+        """
         if len(passing) < 2 or not self.weighers:
             return np.zeros(len(passing)), np.zeros((len(self.weighers), len(passing)))
+        for index in passing if self._errors else ():
+            if (error := self._errors.get(index)) is not None:
+                raise type(error)(error.text, **error.details)  # a new one, because requests share a cached ranking
         picked = np.asarray(passing, dtype=np.intp)
         self._rescale(picked)
         parts = self._weighted[:, picked]

@@ -42,18 +42,22 @@ def test_each_scheduler_follows_the_load_and_rejects_hosts_without_metrics(datab
         people = DeploymentUsers(made)
         people.settle_in(2 * HOSTS)
 
-        def both_choose(host: str) -> bool:
+        def simulate() -> set[str]:
             body = {"simulate": {"flavor": "m1.nano"}}
             answers = [people.admin.ok("POST", "/simulate", body, service=SERVICE)["decision"] for _ in range(6)]
-            stages = [{row["name"]: row for row in decision["stages"]} for decision in answers]
-            return all(list(one["claim"]["winners"].values()) == [host] for one in stages)
+            return {decision["answer"] for decision in answers}
 
-        wait_until(lambda: both_choose("node1-0003"))
+        def wait_until_both_choose(host: str) -> None:
+            wait_until(
+                lambda: all(f"would choose {host}" in one for one in simulate()), explain=lambda: str(simulate())
+            )
+
+        wait_until_both_choose("node1-0003")
         server = boot(people.demo)["id"]
         assert people.guests() == [(server, "node1-0003")]
-        wait_until(lambda: both_choose("node1-0002"))  # the guest adds 25 percent
+        wait_until_both_choose("node1-0002")  # the guest adds 25 percent
         people.demo.ok("POST", f"/servers/{server}/action", {"pause": None})  # changes only the metrics
-        wait_until(lambda: both_choose("node1-0003"))
+        wait_until_both_choose("node1-0003")
         explained = people.admin.get(f"/decisions/{server}?host=node2-0001", service=SERVICE)["decision"]
         assert "does not report the metrics cpu.percent" in str(explained["fate"])
         clear(people)

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.host_state import Aggregates, HostState, consume
@@ -184,3 +185,16 @@ def test_ties_with_the_best_are_shuffled_only_when_asked() -> None:
     found = {tuple(order_hosts([0, 1, 2, 3], tied, settings)) for _ in range(300)}
     assert len(found) == 6
     assert all(order[3] == 0 for order in found)
+
+
+def test_a_host_without_required_metrics_fails_the_ranking_only_if_it_has_passed_the_filters() -> None:
+    asked = request(settings=SchedulerSettings(metrics_weight_setting=(("load", -1.0),)))
+    low, high = (state(name, metrics=[{"name": "load", "value": value}]) for name, value in (("a", 1), ("b", 9)))
+    weighers = [registry.WEIGHERS["MetricsWeigher"]]
+    ranking = Ranking(weighers, asked, [low]).concatenate(Ranking(weighers, asked, [state("none"), high]))
+    assert ranking.compute_scores([0, 2])[0].tolist() == [1.0, 0.0]
+    repaired = ranking.copy()
+    repaired.update(asked, 1, high)
+    assert repaired.compute_scores([0, 1])[0].tolist() == [1.0, 0.0]
+    with pytest.raises(NoValidHost, match="none does not report the metrics load"):
+        ranking.compute_scores([0, 1])
