@@ -63,9 +63,8 @@ class Balancer:
             await self._forward(reader, writer)
 
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        for _ in self._backends:
-            self._turn += 1
-            port = self._backends[self._turn % len(self._backends)]
+        self._turn = (self._turn + 1) % len(self._backends)
+        for port in (*self._backends[self._turn :], *self._backends[: self._turn]):
             try:
                 there, back = await asyncio.open_connection("127.0.0.1", port)
             except OSError:
