@@ -16,11 +16,19 @@ import msgspec
 from kilonova.agent import guest_checks
 from kilonova.agent.claims import Claims
 from kilonova.bus import guest_commands
-from kilonova.bus.calls import DISK_KEPT, ConsoleText, GetConsoleOutput, Guest, Guests, ListGuests
+from kilonova.bus.calls import (
+    DISK_KEPT,
+    INTERFACES_UNSUPPORTED,
+    ConsoleText,
+    GetConsoleOutput,
+    Guest,
+    Guests,
+    ListGuests,
+)
 from kilonova.bus.guest import GuestSpec
 from kilonova.bus.rpc_method import Call
 from kilonova.core import context
-from kilonova.core.errors import KilonovaError, TryAgain
+from kilonova.core.errors import KilonovaError, TryAgain, Unsupported
 from kilonova.virt.driver import (
     ColdMigration,
     Console,
@@ -60,6 +68,12 @@ class DiskRemovalFailed(KilonovaError):
     """A rebuild failed to remove the old guest, which therefore still has its root disk."""
 
     code, message = DISK_KEPT, "The guest still has its old disk: {reason}"
+
+
+class InterfacesUnsupported(Unsupported):
+    """The driver cannot attach interfaces. The API request that waits for the command tells this from a failure."""
+
+    code, message = INTERFACES_UNSUPPORTED, "The {driver} driver cannot attach network interfaces."
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,6 +286,8 @@ def crash_dump(driver: Driver, _claims: Claims, request: guest_commands.CrashDum
 
 def change_device(driver: Driver, claims: Claims, request: guest_commands.DeviceChange) -> Result:
     """Attach a volume or interface to a guest, or detach it."""
+    if request.attach and request.vif is not None and not offers(driver, Devices):
+        raise InterfacesUnsupported(driver=driver.name)
     devices, ticket = need(driver, Devices), request.ticket
     changed = [item for item in (request.disk, request.vif) if item is not None]
     if request.attach and request.disk is not None:

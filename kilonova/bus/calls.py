@@ -56,6 +56,8 @@ GUEST_UNHARMED = "guest_unharmed"
 """The error_code of a failed command that left the guest unchanged."""
 GUEST_NOT_FOUND = "guest_not_found"
 """The error_code if the guest does not exist on the hypervisor."""
+INTERFACES_UNSUPPORTED = "interfaces_unsupported"
+"""The error_code if the driver cannot attach network interfaces."""
 DISK_KEPT = "disk_kept"
 """The error_code of a rebuild after which the guest is off, and still has its old root disk."""
 SHARE_FAILED = "share_failed"
@@ -401,10 +403,17 @@ class ReconcileResult(msgspec.Struct, frozen=True):
 
 
 class CacheImages(msgspec.Struct, frozen=True):
-    """A request to pre-cache images on the given hosts."""
+    """A request to pre-cache images on the given hosts. id: makes it repeatable, to ask for its progress."""
 
     hosts: tuple[str, ...]
     images: tuple[str, ...]
+    id: str = ""
+
+
+class CachingProgress(msgspec.Struct, frozen=True):
+    """The progress of a `CacheImages` request. failed: for each host that has finished, the images that it lacks."""
+
+    failed: dict[str, tuple[str, ...]]
 
 
 class RefreshHosts(msgspec.Struct, frozen=True):
@@ -452,6 +461,7 @@ remove_guests: Call[RemoveGuests, None] = Call("remove_guests", "agent", RemoveG
 stop_guests: Call[StopGuests, None] = Call("stop_guests", "agent", StopGuests)
 refresh_hosts: Call[RefreshHosts, None] = Call("refresh_hosts", "agent", RefreshHosts)
 cache_images: Call[CacheImages, None] = Call("cache_images", "agent", CacheImages)
+caching_progress = Call("caching_progress", "agent", CacheImages, CachingProgress, kind="call")
 
 CALLS: dict[str, Call[Any, Any]] = {
     row.name: row

@@ -48,6 +48,8 @@ class ComputeSettings:
     max_disk_devices_to_attach: int = option("compute.max_disk_devices_to_attach")
     non_inheritable_image_properties: tuple[str, ...] = option("DEFAULT.non_inheritable_image_properties")
     vif_plugging_timeout: int = option("DEFAULT.vif_plugging_timeout")
+    rpc_response_timeout: int = option("DEFAULT.rpc_response_timeout")
+    long_rpc_timeout: int = option("DEFAULT.long_rpc_timeout")
     vif_plugging_is_fatal: bool = option("DEFAULT.vif_plugging_is_fatal")
     live_migration_wait_for_vif_plug: bool = option("compute.live_migration_wait_for_vif_plug")
     arq_binding_timeout: int = option("DEFAULT.arq_binding_timeout")

@@ -68,12 +68,12 @@ def show(req: ServerRequest) -> dict[str, Any]:
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
-    """Attach an interface to a server: an existing port, or a new port on a network."""
+    """Attach an interface to a server: an existing port, or a new port on a network. Waits for the host."""
     body = req.body.get("interfaceAttachment") or {}
     fixed_ip = body["fixed_ips"][0]["ip_address"] if "fixed_ips" in body else None
     requested = InterfaceRequest(body.get("net_id"), body.get("port_id"), fixed_ip, body.get("tag"))
     external = req.allowed(EXTERNAL_RULE)
-    interface = interfaces.attach(req.api, req.ctx, req.target, requested, may_attach_external=external)
+    interface = interfaces.attach_and_wait(req.api, req.ctx, req.target, requested, may_attach_external=external)
     return {"interfaceAttachment": INTERFACE.render(interface, req)}
 
 

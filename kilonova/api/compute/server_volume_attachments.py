@@ -85,6 +85,7 @@ def create(req: ServerRequest) -> Response:
         delete_on_termination=body.get("delete_on_termination", False),
         multiattach=req.flag("multiattach"),
         shelved_allowed=req.flag("shelved"),
+        synchronous=not req.flag("async_attach"),
     )
     if req.flag("async_attach"):
         return Response()

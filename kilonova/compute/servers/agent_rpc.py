@@ -9,6 +9,7 @@ import msgspec
 from kilonova.bus.rpc_method import Call
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
 from kilonova.core.server import Server
@@ -24,10 +25,22 @@ class HostUnreachable(Conflict):
 
 
 def call_agent(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], request: Req) -> Rep:
-    """Call the agent of a server's host and return its response. Raises HostUnreachable and driver errors."""
+    """Call the agent of a server's host and return its response.
+
+    Raises HostUnreachable, TooManyWaiting, the errors of `Bus.call`, and driver errors.
+    """
     agent = api.agent_of(server.host or "")
     if agent is not None and not agent.up:  # the cache may not know yet that the host is back
         agent = hosts.get_agent_uncached(api, server.host or "")
     if agent is None or not agent.up:
         raise HostUnreachable(server=server.uuid)
-    return api.bus.call(call, request, to=agent.agent, ctx=ctx)
+    with host_waits.waiting_for(server.host):
+        return api.bus.call(call, request, to=agent.agent, ctx=ctx)
+
+
+def is_agent_down(api: ApiContext, host: str) -> bool:
+    """Return whether the agent of a host has stopped sending heartbeats."""
+    agent = api.agent_of(host)
+    if agent is not None and not agent.alive:  # the cache may not know yet that the host is back
+        agent = hosts.get_agent_uncached(api, host)
+    return agent is None or not agent.alive

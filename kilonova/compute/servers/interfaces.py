@@ -6,11 +6,13 @@ has released it. Every change of the list locks the row, so that a port cannot b
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 
+from kilonova.bus.calls import INTERFACES_UNSUPPORTED, WORKFLOW_OVERRIDDEN
 from kilonova.clients.placement import AllocationRefused
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.crash_safe_call import begin_call
@@ -31,10 +33,11 @@ from kilonova.compute.servers.port_binding import (
 )
 from kilonova.compute.servers.port_ownership import Port, is_attached
 from kilonova.core import ids
+from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
+from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unavailable
 from kilonova.core.server import Server
-from kilonova.db.queries import journal, servers
+from kilonova.db.queries import journal, servers, workflow_progress
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -71,6 +74,43 @@ class PortUnsupported(Invalid):
 
     code = "port_unsupported"
     message = "Port {port} cannot be attached to an existing server, because it needs {what}. Create a server with it."
+
+
+class InterfaceAttachFailed(KilonovaError):
+    """The port could not be bound or plugged. The cause may name the host, so only the action's events have it."""
+
+    code, message = "interface_attach_failed", "Failed to attach network adapter device to {server}"
+
+
+class InterfaceAttachUnsupported(Invalid):
+    """The driver of the server's host cannot attach devices."""
+
+    code, message = "interface_attach_unsupported", "Attaching interfaces is not supported for instance {server}."
+
+
+class InterfaceAttachCancelled(Conflict):
+    """A later action, such as a deletion, has cancelled the attachment."""
+
+    code = "interface_attach_cancelled"
+    message = "The interface was not attached, because another action on instance {server} has cancelled this one."
+
+
+class InterfaceAttachTimeout(Unavailable):
+    """The attachment took longer than `[DEFAULT] rpc_response_timeout`."""
+
+    code = "interface_attach_timeout"
+    message = (
+        "Port {port} was not attached to instance {server} within {seconds} seconds. The attachment continues; the "
+        "instance's list of actions shows its result."
+    )
+
+
+_ATTACH_ERRORS: Final[dict[str, type[KilonovaError]]] = {
+    INTERFACES_UNSUPPORTED: InterfaceAttachUnsupported,
+    "cancelled": InterfaceAttachCancelled,
+    WORKFLOW_OVERRIDDEN: InterfaceAttachCancelled,
+}
+"""The errors of an attach request, by the error code of its workflow. All other codes give InterfaceAttachFailed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +168,32 @@ def get_interface(api: ApiContext, found: FoundServer, port: str) -> Interface:
     raise InterfaceNotFound(server=found.uuid, port=port)
 
 
-def attach(
+def attach_and_wait(
     api: ApiContext, ctx: Context, found: FoundServer, request: InterfaceRequest, *, may_attach_external: bool
 ) -> Interface:
-    """Bind an existing or new port to the server, and start attaching it to the guest.
+    """Attach an interface, and wait until the guest has it, or until a failed attachment has released the port.
+
+    Raises InterfaceAttachFailed, InterfaceAttachUnsupported, InterfaceAttachCancelled, InterfaceAttachTimeout,
+    TooManyWaiting, and the errors of `attach`.
+    """
+    database, tables = api.database(require_cell(found)[1])
+    timeout = api.settings.rpc_response_timeout
+    with host_waits.waiting_for(found.server.host):
+        port, workflow = attach(api, ctx, found, request, may_attach_external=may_attach_external)
+        end = host_waits.poll(lambda: workflow_progress.get_end(database, tables, workflow), timeout)
+    if end is None:
+        raise InterfaceAttachTimeout(server=found.uuid, port=port["id"], seconds=timeout)
+    if not end.succeeded:
+        raise _ATTACH_ERRORS.get(end.error_code, InterfaceAttachFailed)(server=found.uuid)
+    with suppress(KilonovaError):  # the attachment has succeeded, even if the port's new status cannot be read
+        port = api.network.show_port(port["id"])
+    return Interface(port, request.tag)
+
+
+def attach(
+    api: ApiContext, ctx: Context, found: FoundServer, request: InterfaceRequest, *, may_attach_external: bool
+) -> tuple[Port, str]:
+    """Bind an existing or new port to the server, and return it with the id of the workflow that plugs it.
 
     Raises InterfaceInvalid, NoNetwork, PortUnsupported, HostLacksResources, NetworkWithGuarantees, the errors of
     `actions.check` and `boot_networks.resolve_interfaces`, and Neutron's errors for a rejected port.
@@ -165,7 +227,7 @@ def attach(
         remove=lambda: _unbind_unused(api, found, port) if user_port_id else api.network.delete_port(port["id"]),
     )
     port_dns.publish(api, ctx, server, port, entry)
-    return Interface(port, request.tag)
+    return port, call.workflow.id
 
 
 def _unbind_unused(api: ApiContext, found: FoundServer, port: Port) -> None:

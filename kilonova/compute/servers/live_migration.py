@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
 
 from kilonova.bus.live_migration import Steering
 from kilonova.compute import hosts
@@ -14,22 +13,29 @@ from kilonova.compute.servers import actions, migration_setup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.migration_setup import Move
-from kilonova.core import clock, ids
-from kilonova.core.concurrency import run_token
+from kilonova.core import ids
+from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
-from kilonova.core.errors import Invalid
+from kilonova.core.errors import Invalid, Unavailable
 from kilonova.db.queries import actions as records
 from kilonova.db.queries import journal, migrations, servers
 from kilonova.db.queries.migrations import Migration
-
-_CHECKS_TIMEOUT_S: Final = 60.0
-"""Seconds that a request waits for the pre-migration checks. After that the migration continues asynchronously."""
 
 
 class LiveMigrationRefused(Invalid):
     """The live migration cannot start: the requested host is unusable, or a pre-migration check failed."""
 
     code, message = "live_migration_refused", "Instance {server} cannot be live-migrated: {why}"
+
+
+class LiveMigrationChecksTimeout(Unavailable):
+    """The checks before a live migration took longer than `[DEFAULT] long_rpc_timeout`."""
+
+    code = "live_migration_checks_timeout"
+    message = (
+        "The checks for the live migration of instance {server} have not ended within {seconds} seconds. The migration "
+        "continues; the instance's list of migrations shows its status."
+    )
 
 
 class MigrationStateInvalid(Invalid):
@@ -76,19 +82,30 @@ def start(
     return move.migration
 
 
-def wait_for_checks(api: ApiContext, found: FoundServer, migration: str) -> None:
-    """Wait for the pre-migration checks on both hosts. Raises LiveMigrationRefused if they fail."""
-    database, deadline, pause = api.cells.database(require_cell(found)[1]), clock.monotonic() + _CHECKS_TIMEOUT_S, 0.02
-    while clock.monotonic() < deadline:
-        with run_token.release():
-            clock.sleep(pause := min(1.0, pause * 1.5))
+def start_and_wait_for_checks(
+    api: ApiContext, ctx: Context, found: FoundServer, host: str | None, *, forced: bool, block: bool | None
+) -> str:
+    """Start a live migration, wait for the checks on both hosts, and return its uuid.
+
+    Raises LiveMigrationRefused if the checks fail, LiveMigrationChecksTimeout, TooManyWaiting, and the errors of
+    `start`.
+    """
+    database, timeout = api.cells.database(require_cell(found)[1]), api.settings.long_rpc_timeout
+
+    def read_status() -> str | None:
         with database.read() as connection:
             record = migrations.get(connection, migration)
-        if record is not None and record.status == "error":
-            fault = servers.get_faults(database, [found.uuid]).get(found.uuid)
-            raise LiveMigrationRefused(server=found.uuid, why=fault.message if fault else "a check has failed.")
-        if record is None or record.status != "accepted":
-            return
+        return "deleted" if record is None else None if record.status == "accepted" else record.status
+
+    with host_waits.waiting_for(found.server.host):
+        migration = start(api, ctx, found, host, forced=forced, block=block, synchronous=True)
+        status = host_waits.poll(read_status, timeout)
+    if status is None:
+        raise LiveMigrationChecksTimeout(server=found.uuid, seconds=timeout)
+    if status == "error":
+        fault = servers.get_faults(database, [found.uuid]).get(found.uuid)
+        raise LiveMigrationRefused(server=found.uuid, why=fault.message if fault else "a check has failed.")
+    return migration
 
 
 def abort(api: ApiContext, ctx: Context, found: FoundServer, number: str, *, also_waiting: bool = True) -> None:

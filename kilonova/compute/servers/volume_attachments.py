@@ -10,11 +10,11 @@ from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.crash_safe_call import begin_call
-from kilonova.compute.servers import actions, device_names, lookup, migration_setup, volume_zones
+from kilonova.compute.servers import actions, agent_rpc, device_names, lookup, migration_setup, volume_zones
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids, states
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound
+from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
@@ -32,6 +32,12 @@ class AttachInvalid(Invalid):
     """The volume cannot be attached, or not with these options."""
 
     code, message = "attach_invalid", "Volume {volume} cannot be attached: {why}"
+
+
+class AttachHostDown(Unavailable):
+    """The agent of the server's host is down. Nova's request fails then, because the host chooses the device name."""
+
+    code, message = "attach_host_down", "Volume {volume} cannot be attached: the host of instance {server} is down."
 
 
 class DetachInvalid(Invalid):
@@ -96,8 +102,12 @@ def attach(
     delete_on_termination: bool,
     multiattach: bool,
     shelved_allowed: bool,
+    synchronous: bool = False,
 ) -> BlockDevice:
-    """Reserve a volume for a server and start to attach it. Returns the block device."""
+    """Reserve a volume for a server and start to attach it. Returns the block device.
+
+    synchronous: raise AttachHostDown if the host is down, as before microversion 2.101.
+    """
     server, _ = require_cell(found)
     _check_action(api, ctx, server, "attach-volume", shelved_allowed)
     volume = api.volumes.show(ctx, volume_id)
@@ -107,6 +117,8 @@ def attach(
     if not api.settings.cross_az_attach:
         zone = get_host_zone(api, server.host) or migration_setup.load_request_spec(api, server).availability_zone
         volume_zones.check(zone or api.settings.default_availability_zone, volume["availability_zone"])
+    if synchronous and server.host and agent_rpc.is_agent_down(api, server.host):
+        raise AttachHostDown(volume=volume_id, server=server.uuid)
     new_device = BlockDevice(
         uuid=ids.new_uuid(),
         source_type="volume",

@@ -21,6 +21,7 @@ from kilonova.compute.servers import agent_rpc, device_names, lookup
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.snapshot_properties import build_image_record, parse_minimums
 from kilonova.core import clock, ids, json, states
+from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound, Unavailable, Unsupported
 from kilonova.core.server import BlockDevice, Server
@@ -58,6 +59,11 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
 
     Raises QuiesceFailed, and the errors of `actions.check`, of the volume service and of the image service.
     """
+    with host_waits.waiting_for(found.server.host):  # for the guest to freeze and thaw its file systems
+        return _take(api, ctx, found, name, metadata)
+
+
+def _take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata: Mapping[str, str]) -> str:
     min_disk = parse_minimums(metadata).get("min_disk", 0)  # by default, the snapshot alone sets the size
     server, devices = found.server, lookup.list_block_devices(api, found)
     volumes = tuple(device.volume_id for device in devices if device.volume_id)

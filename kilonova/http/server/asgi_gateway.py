@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any
 
+from kilonova.core.concurrency.host_waits import WaitLimit
 from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.router import Router
@@ -79,8 +80,9 @@ class Gateway:
             streamed,
             tuple((_compile_prefix(prefix), app) for prefix, app in mounted.items()),
         )
-        self._workers = WorkerPool("http", settings.workers, settings.most_workers, 0.05)
-        self._heavy_workers = WorkerPool("http-heavy", settings.workers, settings.most_workers, 0.5)
+        host_waits = WaitLimit(settings.waiting_for_hosts)
+        self._workers = WorkerPool("http", settings.workers, settings.most_workers, 0.05, host_waits)
+        self._heavy_workers = WorkerPool("http-heavy", settings.workers, settings.most_workers, 0.5, host_waits)
         self._uploads = WorkerPool("upload", settings.uploads, settings.uploads, 0.5)
         self._waiting = WorkerPool("http-waiting", settings.waiting, settings.waiting, 0.5)
         self._heavy: OrderedDict[int, None] = OrderedDict()

@@ -27,6 +27,7 @@ class ServerSettings:
     most_workers: the same, but counting long-running ones.
     uploads: the maximum concurrent streamed uploads.
     waiting: the maximum concurrent requests that block on external services.
+    waiting_for_hosts: the maximum concurrent requests that wait for compute hosts, in addition to `most_workers`.
     """
 
     max_body: int = option("oslo_middleware.max_request_body_size")
@@ -39,6 +40,7 @@ class ServerSettings:
     most_workers: int = 32
     uploads: int = 32
     waiting: int = 200
+    waiting_for_hosts: int = 400
     tls: ssl.SSLContext | None = None
 
 

@@ -2,21 +2,24 @@
 
 CPU-bound Python threads slow each other down: two serve more requests per second than eight. So only a few requests run
 concurrently, and client addresses are served round-robin. A long-running request (waiting for a lock, or building a
-large list) stops counting toward the limit, and the next request gets an additional thread.
+large list) stops counting toward the limit, and the next request gets an additional thread. A request that waits for
+a compute host (`core.concurrency.host_waits`) does not even count toward the maximum number of threads.
 """
 
 from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import copy_context
 from functools import partial
 from itertools import count
 from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
 from kilonova.core import clock
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import host_waits, run_token, threads
 from kilonova.core.concurrency.fair_queue import FairQueue
 
 T = TypeVar("T")
@@ -39,11 +42,20 @@ class WorkerPool:
 
     concurrency: the number of concurrent jobs, not counting long-running ones.
     max_threads: the maximum number of threads.
-    long_after: seconds after which a job counts as long-running. Threads start on demand. All methods must be called
-        from one event loop.
+    long_after: seconds after which a job counts as long-running.
+    wait_limit: admits jobs that wait for a compute host; their threads are in addition to `max_threads`.
+
+    Threads start on demand. All methods must be called from one event loop.
     """
 
-    def __init__(self, name: str, concurrency: int, max_threads: int, long_after: float) -> None:
+    def __init__(
+        self,
+        name: str,
+        concurrency: int,
+        max_threads: int,
+        long_after: float,
+        wait_limit: host_waits.WaitLimit | None = None,
+    ) -> None:
         self._name, self._concurrency, self._max_threads, self._long_after = (
             name,
             concurrency,
@@ -59,6 +71,9 @@ class WorkerPool:
         self._threads = 0
         self._busy_since: dict[int, float] = {}  # by thread
         self._watching = False
+        self._wait_limit = wait_limit
+        self._waiting: set[int] = set()  # the threads that wait for a host
+        self._context = copy_context()  # for new threads, which must not inherit a request's context
 
     def run(self, work: Callable[[], T], client: Client | None = None) -> asyncio.Future[T]:
         """Run a function on a worker thread, and return a future for its result.
@@ -76,7 +91,7 @@ class WorkerPool:
             client.on_lost = partial(self._drop, number)
         self._wakeups.put(True)
         if self._unfinished > self._threads:
-            if self._threads < self._concurrency:
+            if self._count_working_threads() < self._concurrency:
                 self._add_thread()
             elif not self._watching:
                 self._watching = True
@@ -98,9 +113,32 @@ class WorkerPool:
         """Add threads to replace those occupied by long-running jobs, for as long as jobs are queued."""
         self._watching = bool(self._jobs)
         if self._watching:
-            if self._count_available_threads() < self._concurrency and self._threads < self._max_threads:
+            may_grow = self._count_working_threads() < self._max_threads
+            if may_grow and self._count_available_threads() < self._concurrency:
                 self._add_thread()
             loop.call_later(self._long_after, self._watch, loop)
+
+    @contextmanager
+    def _set_aside(self, loop: asyncio.AbstractEventLoop, limit: host_waits.WaitLimit, host: str) -> Iterator[None]:
+        """Let another thread take the place of the current one during the block. Raises TooManyWaiting."""
+        thread_id = threading.get_ident()
+        with limit.admit(host):
+            self._busy_since[thread_id] = float("-inf")
+            self._waiting.add(thread_id)
+            with suppress(RuntimeError):  # the event loop is closed, because the server stops
+                loop.call_soon_threadsafe(self._replace_waiting_thread, context=self._context.copy())
+            try:
+                yield
+            finally:
+                self._waiting.discard(thread_id)
+
+    def _replace_waiting_thread(self) -> None:
+        if self._jobs and self._count_working_threads() < self._concurrency:
+            self._add_thread()
+
+    def _count_working_threads(self) -> int:
+        """Return the number of threads that do not wait for a host."""
+        return self._threads - len(self._waiting)
 
     def _count_available_threads(self) -> int:
         """Return the number of threads that are not occupied by a long-running job."""
@@ -137,6 +175,8 @@ class WorkerPool:
     def _execute(self, work: Callable[[], T], future: asyncio.Future[T]) -> None:
         result: T | None = None
         error: BaseException | None = None
+        if self._wait_limit is not None:
+            host_waits.set_handler(partial(self._set_aside, future.get_loop(), self._wait_limit))
         try:
             with run_token.hold():
                 result = work()

@@ -10,10 +10,18 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any, Final
 
-from kilonova.bus.guest_commands import Rebuild, Rescue, Spawn
+from kilonova.bus.guest_commands import DeviceChange, Rebuild, Rescue, Spawn
 from kilonova.core import clock, phases
 from kilonova.lab.faults.active_faults import ActiveFaults, Fault
-from kilonova.lab.faults.kinds import CALLS, DRIVER_DELAY, DRIVER_ERROR, SERVER_HOLD, SLOW_BUILD, SLOW_IMAGE
+from kilonova.lab.faults.kinds import (
+    CALLS,
+    DRIVER_DELAY,
+    DRIVER_ERROR,
+    INTERFACE_CALL,
+    SERVER_HOLD,
+    SLOW_BUILD,
+    SLOW_IMAGE,
+)
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed
 
 _ERRORS: Final = {"failed": GuestFailed, "aborted": GuestAborted, "unharmed": GuestUnharmed}
@@ -78,7 +86,9 @@ class CommandFaults:
     def _trigger_faults(self, command: str, request: Any) -> _TriggeredFaults:
         ticket, image = request.ticket, _get_required_image(request)
         names = self._names_of(ticket.server) if self._faults.list_by_kind(SERVER_HOLD) else ()
-        event = {"host": [ticket.host], "call": [CALLS[command]], "server": [ticket.server, *names], "image": [image]}
+        is_interface = isinstance(request, DeviceChange) and request.vif is not None
+        calls = [CALLS[command], INTERFACE_CALL] if is_interface else [CALLS[command]]
+        event = {"host": [ticket.host], "call": calls, "server": [ticket.server, *names], "image": [image]}
         applies = {
             DRIVER_DELAY: True,
             SERVER_HOLD: True,

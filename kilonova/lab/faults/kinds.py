@@ -11,6 +11,8 @@ from kilonova.bus.calls import COMMANDS
 SERVICES: Final = ("compute", "network", "volume", "image", "identity", "placement", "scheduler")
 CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}
 """The commands to agents, and the names by which faults select them."""
+INTERFACE_CALL: Final = "interface"
+"""Selects those `device` commands that attach or detach a network interface."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +83,10 @@ _SECONDS = Parameter("seconds", "the delay in seconds", "number", default=5, bou
 _HOST = Parameter("host", "the name of the host to affect", required=True)
 _ANY_HOST = Parameter("host", "the name of the host to affect; otherwise all hosts", absent="every host")
 _ANY_CALL = Parameter(
-    "call", "the driver call to affect; otherwise all", choices=tuple(CALLS.values()), absent="every call"
+    "call",
+    "the driver call to affect; otherwise all",
+    choices=(*CALLS.values(), INTERFACE_CALL),
+    absent="every call",
 )
 _CALL = replace(_ANY_CALL, help="the driver call to affect", default="spawn")
 _OUTCOME = Parameter(

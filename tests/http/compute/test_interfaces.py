@@ -46,7 +46,7 @@ def test_a_port_is_made_on_a_network_and_deleted_with_the_interface(
     assert demo.get(f"{path}/os-interface") == {"interfaceAttachments": [made]}
     (address,) = demo.get(path)["server"]["addresses"]["private"]
     assert [address["addr"]] == [fixed["ip_address"] for fixed in made["fixed_ips"]]
-    wait_until(lambda: macs(admin, server) == {made["mac_addr"]})
+    assert macs(admin, server) == {made["mac_addr"]}
     detach(demo, server, made["port_id"])
     assert macs(admin, server) == set()
     wait_until(lambda: demo.get(path)["server"]["addresses"] == {})
@@ -67,7 +67,6 @@ def test_a_users_own_port_stays_when_it_is_detached(
 
 
 def test_an_interface_can_be_detached_at_once(demo: ComputeClient, server: dict[str, Any], private: str) -> None:
-    """The interface may not be plugged into the guest yet."""
     for _ in range(5):
         detach(demo, server, attach(demo, server, net_id=private)["port_id"])
     assert demo.get(f"/servers/{server['id']}")["server"]["OS-EXT-STS:task_state"] is None

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from functools import partial
 
 import pytest
 
 from kilonova.core import clock
+from kilonova.core.concurrency import host_waits
 from kilonova.http.server.worker_pool import WorkerPool
+from tests.support.waiting import TIMEOUT
 
 LONG = 0.05
 
@@ -81,3 +84,31 @@ def test_an_exception_is_the_callers() -> None:
 
     with pytest.raises(ZeroDivisionError):
         asyncio.run(story())
+
+
+def test_jobs_that_wait_for_hosts_leave_the_threads_to_others_up_to_their_own_limit() -> None:
+    end, waiting = threading.Event(), threading.Semaphore(0)
+
+    def wait(host: str) -> None:
+        with host_waits.waiting_for(host), host_waits.waiting_for(host):  # counts once
+            waiting.release()
+            end.wait()
+
+    async def story() -> None:
+        pool = WorkerPool("pool-e", 1, 2, 3600, host_waits.WaitLimit(6))
+        jobs = []
+        try:
+            for host, refused in (("a", "a"), ("b", "c")):  # the limit of one host, then that of all
+                jobs += [pool.run(partial(wait, host)) for _ in range(3)]
+                for _ in range(3):
+                    assert await asyncio.to_thread(waiting.acquire, timeout=TIMEOUT)
+                with pytest.raises(host_waits.TooManyWaiting):
+                    await asyncio.wait_for(pool.run(partial(wait, refused)), TIMEOUT)
+            assert await pool.run(lambda: "short") == "short"
+        finally:
+            end.set()
+        await asyncio.gather(*jobs)
+        await pool.run(partial(wait, "a"))
+        pool.close()
+
+    asyncio.run(story())

@@ -18,12 +18,8 @@ def migrate_live(req: ServerRequest) -> None:
         req.authorize(_RULE + ":host", req.target)
     forced = req.body.get("force", host is not None and not req.flag("host_is_checked"))
     block_migration = None if block == "auto" else block in (True, *TRUE_WORDS)
-    synchronous = not req.flag("asynchronous")
-    migration = live_migration.start(
-        req.api, req.ctx, req.target, host, forced=forced, block=block_migration, synchronous=synchronous
-    )
-    if synchronous:
-        live_migration.wait_for_checks(req.api, req.target, migration)
+    start = live_migration.start if req.flag("asynchronous") else live_migration.start_and_wait_for_checks
+    start(req.api, req.ctx, req.target, host, forced=forced, block=block_migration)
 
 
 _BODY = Obj(
