@@ -6,7 +6,7 @@ workflow in `workflows.moves.batch` runs the migrations.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -16,11 +16,12 @@ from kilonova.bus.calls import PlanMoves, plan_moves
 from kilonova.compute import hosts, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.servers import actions, migration_setup
+from kilonova.compute.notifications import resources
+from kilonova.compute.servers import actions, migration_setup, resize
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Invalid, NotFound
+from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound
 from kilonova.core.server import Server
 from kilonova.db.queries import host_workload, journal, move_batches, servers
 from kilonova.db.queries.hosts import COMPUTE
@@ -28,6 +29,10 @@ from kilonova.db.queries.move_batches import UNFINISHED, Batch, Member
 from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.db.queries.services import Service, set_disabled
 from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
+
+Authorize = Callable[[str, Server], None]
+"""Raises Forbidden unless the named policy rule allows the caller to act on a server."""
 
 DEFAULT_PARALLEL: Final = 2
 """Default number of concurrent moves: one is prepared while the other transfers."""
@@ -73,11 +78,13 @@ class BatchKind:
         while the batch runs.
     ways: the migration method (live or cold) for each vm_state.
     inwards: True if the host is the destination, and gets enabled. False if it is the source, and gets disabled.
+    cross_cell: the servers may move to other cells, which the policy must allow for each of them.
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]
     ways: Mapping[str, MoveMethod]
     inwards: bool = False
+    cross_cell: bool = False
 
 
 def _list_servers_on_host(connection: Connection, host: str) -> dict[str, str]:
@@ -89,7 +96,7 @@ def _list_drained_servers(connection: Connection, host: str) -> dict[str, str]:
     drained: dict[str, str] = {}
     for batch in move_batches.list_for_host(connection, host):
         for member in batch.servers:
-            if batch.kind == "drain" and member.status in ("moving", "moved"):
+            if not KINDS[batch.kind].inwards and member.status in ("moving", "moved"):
                 drained[member.server] = member.name
             elif batch.kind == "restore" and member.status in ("moved", "gone"):
                 drained.pop(member.server, None)
@@ -99,15 +106,18 @@ def _list_drained_servers(connection: Connection, host: str) -> dict[str, str]:
 _LIVE: Final = MoveMethod("live", "os-migrateLive", "live-migration", "accepted")
 _COLD: Final = MoveMethod("cold", "migrate", "migration", "pre-migrating")
 _WITHOUT_DOWNTIME: Final = {states.ACTIVE: _LIVE, states.PAUSED: _LIVE, states.STOPPED: _COLD}
+_ONLY_COLD: Final = {states.ACTIVE: _COLD, states.STOPPED: _COLD}
 
 KINDS: Final = {
     "drain": BatchKind(_list_servers_on_host, _WITHOUT_DOWNTIME),
+    "cross-cell-drain": BatchKind(_list_servers_on_host, _ONLY_COLD, cross_cell=True),
     "restore": BatchKind(_list_drained_servers, _WITHOUT_DOWNTIME, inwards=True),
 }
 STATUS_BY_COMMAND: Final = {"pause": "paused", "resume": "running", "cancel": "cancelling"}
 """Maps each command for an unfinished batch to the resulting status. Moves in progress run to completion."""
 
 _REMEDIES: Final = {
+    states.PAUSED: "unpause it",
     states.SUSPENDED: "resume it",
     states.RESCUED: "unrescue it",
     states.RESIZED: "confirm or revert its resize",
@@ -132,22 +142,48 @@ def find_obstacle(api: ApiContext, ctx: Context, kind: BatchKind, server: Server
     return None
 
 
+def _load_servers(database: Database, host: str) -> list[Server]:
+    return sorted(servers.list_on_host(database, host), key=lambda server: server.id)
+
+
 def _check_up(api: ApiContext, service: Service) -> None:
     if not services.get_status(api, service).up:
         raise HostNotUp(host=service.host)
 
 
-def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
+def _list_crossing(
+    api: ApiContext, kind: BatchKind, host_servers: Iterable[Server], authorize: Authorize
+) -> list[Server]:
+    """Return those of a host's servers that a batch may move to another cell. Raises Forbidden."""
+    crossing = []
+    for server in host_servers if kind.cross_cell else ():
+        authorize(resize.CROSS_CELL_RULE, server)
+        if resize.can_change_cell(api, server):
+            crossing.append(server)
+    return crossing
+
+
+def _refuse(rule: str, _server: Server) -> None:
+    """Allow nothing: the `Authorize` of callers that have no policy."""
+    raise Forbidden(f"Policy doesn't allow {rule} to be performed.")
+
+
+def plan_drain(
+    api: ApiContext, ctx: Context, host: str, name: str = "drain", authorize: Authorize = _refuse
+) -> list[Member]:
     """Return the destination that each server of a host would get in a drain, without changing anything.
 
-    The servers are scheduled in sequence. Raises HostNotFound and HostNotUp.
+    name: the kind of drain. The servers are scheduled in sequence. Raises HostNotFound, HostNotUp and Forbidden.
     """
-    cell, kind = hosts.get_cell(api, host), KINDS["drain"]
+    cell, kind = hosts.get_cell(api, host), KINDS[name]
     _check_up(api, services.get_by_host(api, host, COMPUTE)[0])
-    host_servers = sorted(servers.list_on_host(cell.database, host), key=lambda server: server.id)
+    host_servers = _load_servers(cell.database, host)
+    crossing = {server.uuid for server in _list_crossing(api, kind, host_servers, authorize)}
     reasons = {server.uuid: find_obstacle(api, ctx, kind, server) for server in host_servers}
     specs = {
-        server.uuid: migration_setup.build_request_spec(api, server, cell.uuid, Move())
+        server.uuid: migration_setup.build_request_spec(
+            api, server, cell.uuid, Move(cross_cell=server.uuid in crossing)
+        )
         for server in host_servers
         if reasons[server.uuid] is None
     }
@@ -158,6 +194,7 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
             server.display_name,
             way=kind.ways[server.vm_state].name,
             destination=planned.hosts[server.uuid],
+            cross_cell=server.uuid in crossing,
         )
         if server.uuid in planned.hosts
         else Member(
@@ -167,15 +204,25 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
     ]
 
 
-def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = DEFAULT_PARALLEL) -> Batch:
+def start(
+    api: ApiContext,
+    ctx: Context,
+    host: str,
+    kind: str,
+    parallel: int = DEFAULT_PARALLEL,
+    authorize: Authorize = _refuse,
+) -> Batch:
     """Start a host drain, which migrates all servers off the host, or a restore, which migrates them back.
 
-    A drain disables the host, and a restore enables it. Raises HostNotFound, HostNotUp, BatchNotFound and
-    BatchStatusConflict.
+    A drain disables the host, and a restore enables it. Raises HostNotFound, HostNotUp, BatchNotFound,
+    BatchStatusConflict and Forbidden.
     """
     service, cell = services.get_by_host(api, host, COMPUTE)
     _check_up(api, service)
-    batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel), KINDS[kind].inwards
+    # Conductors have no policy, so servers that reach the host after this request stay in their cell.
+    crossing = _list_crossing(api, KINDS[kind], _load_servers(cell.database, service.host), authorize)
+    members = tuple(Member(server.uuid, server.display_name, cross_cell=True) for server in crossing)
+    batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel, members), KINDS[kind].inwards
     with cell.database.write() as connection:
         # Update the service first: its row lock serializes concurrent requests.
         set_disabled(connection, service.id, disabled=not inwards, reason=service.disabled_reason or "drained")
@@ -189,6 +236,7 @@ def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = D
         move_batches.insert(connection, batch)
         workflow = NewWorkflow(batch.uuid, "move_batch", batch.uuid, NO_PARAMS, ctx.to_message())
         journal.insert(connection, journal.CELL, workflow)
+    resources.send_compute_services(api.notifications, "update", cell.database, [batch.host])
     wake(api, cell.uuid, batch.uuid, ctx)
     return batch
 

@@ -2,29 +2,39 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import sqlalchemy as sa
 
+from kilonova.clients.rest import FixedToken, RestClient
+from kilonova.cmd.main import main
+from kilonova.cmd.support import api_clients
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS, deployment
+from tests.deploy.processes import command
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, find_inconsistencies, wait_until_consistent
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.move_helpers import boot_with_volume
-from tests.scenario.running_cloud import create, wait_for_status
+from tests.http.compute.cloud import BASE, ComputeClient
+from tests.scenario.move_helpers import act_and_wait, boot_with_volume, refusal
+from tests.scenario.running_cloud import boot, create, delete, wait_for_status
 from tests.support.doctor import doctor, faults
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
 CELLS = ("cell1", "cell2")
+ONE, TWO = "node1-0001", "node2-0001"  # a host of each
+POLICY = '"compute:servers:resize:cross_cell": "rule:admin_api and not user_id:%(user_id)s"'
+"""Administrators may move the servers of other users across cells."""
 
 
 @pytest.fixture(scope="module")
 def people(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     directory = tmp_path_factory.mktemp("cells")
-    (directory / "policy.yaml").write_text('"compute:servers:resize:cross_cell": "role:admin"')
+    (directory / "policy.yaml").write_text(POLICY)
     with deployment("mariadb", directory, cells=CELLS) as made:
         found = DeploymentUsers(made)
         found.settle_in(len(CELLS) * HOSTS)
@@ -95,4 +105,70 @@ def test_a_resize_crosses_cells_where_the_policy_allows_it(people: DeploymentUse
     assert [row["status"] for row in admin.get("/os-migrations")["migrations"]] == ["confirmed", "reverted", "error"]
     for service in near:
         admin.ok("PUT", service, {"status": "enabled"})
+    clear(people)
+
+
+def migrate(people: DeploymentUsers, server: str, host: str, then: str = "confirmResize") -> None:
+    if (server, host) not in people.guests():
+        act_and_wait(people.admin, server, "migrate", {"host": host}, "VERIFY_RESIZE")
+        act_and_wait(people.admin, server, then, None, "ACTIVE")
+        wait_until_consistent(people)
+
+
+def test_a_cold_migration_crosses_cells_under_the_rule_of_a_resize(people: DeploymentUsers) -> None:
+    admin, (server, _) = people.admin, boot_with_volume(people.demo)
+    for host, then, cell in (
+        (TWO, "confirmResize", "cell2"),
+        (ONE, "revertResize", "cell2"),
+        (ONE, "confirmResize", "cell1"),
+    ):
+        migrate(people, server, host, then)
+        assert [name for name in CELLS if server in rows(people, name)] == [cell]
+
+    own = boot(admin, host=ONE)["id"]
+    assert "cross_cell does not allow it" in refusal(admin, 400, own, "migrate", {"host": TWO})
+    body = {"batch": {"kind": "cross-cell-drain"}}
+    assert "cross_cell" in admin.refused(403, "POST", f"/hosts/{ONE}/batch", body, service="/scheduler")
+    assert admin.get(f"/os-services?host={ONE}")["services"][0]["status"] == "enabled"
+    delete(admin, own)
+    clear(people)
+
+
+def test_a_cell_is_emptied_by_drains_that_keep_the_flavors(people: DeploymentUsers, monkeypatch, capsys) -> None:
+    def host_command(*words: str) -> tuple[int, Any]:
+        capsys.readouterr()
+        code = main(["host", *words, "-f", "json"])
+        return code, json.loads(capsys.readouterr().out)
+
+    def cell_command(*words: str) -> str:
+        done = command("cell", *words, "--config-file", str(people.made.config))
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def describe_servers() -> dict[str, Any]:
+        return {row["id"]: (row["status"], row["flavor"], row["addresses"]) for row in people.servers()}
+
+    client = RestClient("scheduler", BASE + "/scheduler", people.admin.transport, FixedToken(people.admin.token))
+    monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _arguments: client)
+    servers = [boot_with_volume(people.demo)[0], boot(people.demo)["id"], boot(people.demo)["id"]]
+    for server, host in zip(servers, (ONE, ONE, "node1-0002"), strict=True):
+        migrate(people, server, host)
+    act_and_wait(people.demo, servers[1], "os-stop", None, "SHUTOFF")
+    before = describe_servers()
+
+    (cell,) = re.findall(r"cell1 +\W* *([0-9a-f-]{36})", cell_command("list_cells"))
+    cell_command("update_cell", "--cell_uuid", cell, "--disable")
+    wait_until(lambda: str(host_command("drain", ONE, "--cross-cell", "--plan")).count("node2-") == 2)
+    assert host_command("drain", ONE, "--plan")[0] == 1
+    for host, count in ((ONE, 2), ("node1-0002", 1)):
+        code, batch = host_command("drain", host, "--cross-cell")
+        assert (code, [(row["status"], row["way"]) for row in batch["servers"]]) == (0, [("moved", "cold")] * count)
+    wait_until_consistent(people)
+    assert (rows(people, "cell1"), rows(people, "cell2").keys()) == ({}, set(servers))
+    assert describe_servers() == before
+
+    cell_command("update_cell", "--cell_uuid", cell, "--enable")
+    for host in (ONE, "node1-0002"):
+        code, batch = host_command("restore", host)
+        assert (code, {row["status"] for row in batch["servers"]}) == (0, {"gone"})
     clear(people)

@@ -6,12 +6,15 @@ import pytest
 
 from kilonova.compute import move_batches, services
 from kilonova.compute.move_batches import BatchStatusConflict, HostNotUp
+from kilonova.compute.servers import lookup, resize
 from kilonova.core.context import Context
+from kilonova.core.errors import Forbidden
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable
 from tests.workflows.live_migration_scenarios import HOST, control_migration, migrate_live, on_host, set_enabled
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
+from tests.workflows.move_requests import server_in_the_wrong_cell
 from tests.workflows.scenarios import booted, server_group
 
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
@@ -98,3 +101,26 @@ def test_a_host_that_is_down_is_not_drained(cloud: Cloud) -> None:
         move_batches.plan_drain(cloud.api, ADMIN, HOST)
     with pytest.raises(HostNotUp, match="evacuate"):
         move_batches.start(cloud.api, ADMIN, HOST, "drain")
+
+
+def test_a_cross_cell_drain_needs_the_policy_rule_and_cold_migrates_running_servers(cloud: Cloud) -> None:
+    on_host(cloud, 1, networks="none")
+    with pytest.raises(Forbidden, match="compute:servers:resize:cross_cell"):
+        move_batches.start(cloud.api, ADMIN, HOST, "cross-cell-drain")
+    set_enabled(cloud, enabled=False)
+    move_batches.start(cloud.api, ADMIN, HOST, "cross-cell-drain", authorize=lambda _rule, _server: None)
+    cloud.run()
+    assert [(one.status, one.way) for one in move_batches.get_latest(cloud.api, HOST).servers] == [("moved", "cold")]
+    assert_stable(cloud)
+
+
+def test_a_cold_migration_to_a_named_host_of_another_cell_needs_the_policy_rule(cloud: Cloud) -> None:
+    server = server_in_the_wrong_cell(cloud)
+    found = lookup.find(cloud.api, ADMIN, server)
+    host = next(host for host in cloud.driver.hosts() if host != found.server.host)
+    with pytest.raises(resize.HostInOtherCell):
+        resize.migrate(cloud.api, ADMIN, found, host)
+    resize.migrate(cloud.api, ADMIN, found, host, cross_cell=True)
+    cloud.run()
+    moved = lookup.find(cloud.api, ADMIN, server)
+    assert (moved.cell, moved.server.host, moved.server.vm_state) == (cloud.cell1, host, "resized")

@@ -8,18 +8,20 @@ import msgspec
 
 from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import move_batches
-from kilonova.http.fields import Enum, Field, Int, Obj, wrap
+from kilonova.http.fields import Enum, Field, Int, Obj, Param, Query, wrap
 from kilonova.http.operation import Op
 
 
 def plan(req: SchedulerRequest) -> dict[str, Any]:
     """Show where a drain would move each server of a host, and which servers cannot be moved."""
-    return {"servers": msgspec.to_builtins(move_batches.plan_drain(req.api, req.ctx, req.path["host"]))}
+    members = move_batches.plan_drain(req.api, req.ctx, req.path["host"], req.query.get("kind", "drain"), req.authorize)
+    return {"servers": msgspec.to_builtins(members)}
 
 
 def start(req: SchedulerRequest) -> dict[str, Any]:
     """Start draining a host, or moving its servers back (restore)."""
-    return {"batch": msgspec.to_builtins(move_batches.start(req.api, req.ctx, req.path["host"], **req.body["batch"]))}
+    batch = move_batches.start(req.api, req.ctx, req.path["host"], **req.body["batch"], authorize=req.authorize)
+    return {"batch": msgspec.to_builtins(batch)}
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
@@ -37,11 +39,12 @@ def control(req: SchedulerRequest) -> dict[str, Any]:
 
 
 _RULE, _BATCH = "scheduler:hosts:", "/hosts/{host}/batch"
+_PLAN = Query((Param("kind", Enum(*(name for name, kind in move_batches.KINDS.items() if not kind.inwards))),))
 _START = wrap("batch", Obj(Field("kind", Enum(*move_batches.KINDS), required=True), Field("parallel", Int(1, 100))))
 _CONTROL = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND), required=True)))
 
 OPS: Final = (
-    Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", errors=(404, 409, 503)),
+    Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", query=_PLAN, errors=(404, 409, 503)),
     Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(404, 409)),
     Op("GET", _BATCH, show, policy=_RULE + "show", errors=(404,)),
     Op("PUT", _BATCH, control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),

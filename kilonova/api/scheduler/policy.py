@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from kilonova.compute.servers.resize import CROSS_CELL_RULE
 from kilonova.http.operation import AnyOp
-from kilonova.http.policy import Policy, Rule
+from kilonova.http.policy import Policy, Rule, load_compute_rules
 
 LIST: Final = "scheduler:decisions:index"
 SHOW: Final = "scheduler:decisions:show"
@@ -45,5 +46,9 @@ def build_rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
 
 
 def make_policy(ops: Iterable[AnyOp], conf: Any) -> Policy:
-    """Create the policy engine for the given operations."""
-    return Policy(build_rules(ops), conf)
+    """Create the policy engine for the given operations.
+
+    It also has the Compute API's rule for moves across cells, and the base rules to which that may refer.
+    """
+    rules = {rule.name: rule for rule in load_compute_rules() if rule.name == CROSS_CELL_RULE or not rule.operations}
+    return Policy((rules | {rule.name: rule for rule in build_rules(ops)}).values(), conf)

@@ -42,9 +42,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     for name, text in (_START_COMMANDS | _CONTROL_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
         child.add_argument("host", metavar="HOST", help="the host's name in `openstack compute service list`")
-        child.set_defaults(plan=False, wait=name not in ("status", "pause"))
+        child.set_defaults(plan=False, kind=name, wait=name not in ("status", "pause"))
         if name == "drain":
             child.add_argument("--plan", action="store_true", help="show where each server would go, and move nothing")
+            child.add_argument(
+                "--cross-cell",
+                dest="kind",
+                action="store_const",
+                const="cross-cell-drain",
+                help="allow hosts of other cells; this cold-migrates running servers too, which restarts them",
+            )
         if name in _START_COMMANDS:
             child.add_argument("--parallel", type=int, metavar="N", help="number of simultaneous moves (default: 2)")
         if name != "pause":
@@ -59,7 +66,7 @@ def run(arguments: argparse.Namespace) -> int:
     call = partial(_call, api_clients.create_scheduler_client(arguments))
     path = f"/hosts/{to_url_segment(arguments.host)}"
     if arguments.plan:
-        return _show_plan(call("GET", f"{path}/drain-plan")["servers"], arguments.format)
+        return _show_plan(call("GET", f"{path}/drain-plan?kind={arguments.kind}")["servers"], arguments.format)
     method, body = _build_request(arguments)
     batch = call(method, f"{path}/batch", body)["batch"]
     try:
@@ -89,7 +96,7 @@ def _call(client: RestClient, method: str, path: str, body: Document | None = No
 def _build_request(arguments: argparse.Namespace) -> tuple[str, Document | None]:
     if arguments.do in _START_COMMANDS:
         parallel = {} if arguments.parallel is None else {"parallel": arguments.parallel}
-        return "POST", {"batch": {"kind": arguments.do, **parallel}}
+        return "POST", {"batch": {"kind": arguments.kind, **parallel}}
     return ("GET", None) if arguments.do == "status" else ("PUT", {"batch": {"order": arguments.do}})
 
 

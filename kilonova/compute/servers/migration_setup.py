@@ -43,7 +43,7 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     block: whether a live migration copies local disks; None lets the hosts decide.
     flavor, pci_requests, auto_disk_config: the server's new values after a resize.
     same_host: a resize may keep the server on its host.
-    cross_cell: a resize may take the server to another cell.
+    cross_cell: a resize or cold migration may take the server to another cell.
     sealed_password: the guest's new password after an evacuation, encrypted.
     root_image: for an unshelve, the image with the root disk's content.
     zone: for an unshelve, the availability zone to pin the server to; empty to unpin it.

@@ -5,6 +5,8 @@ While a server changes its flavor, it counts against quotas with the larger of t
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from kilonova.compute import flavors, hosts, images, quotas
@@ -25,6 +27,15 @@ from kilonova.db.queries import build_requests, migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.new_workflow import NO_PARAMS, NoParams
 from kilonova.sql.connection import Connection
+
+CROSS_CELL_RULE: Final = "compute:servers:resize:cross_cell"
+"""The policy rule that lets a resize or cold migration choose a host in another cell."""
+
+
+class HostInOtherCell(Invalid):
+    """The requested destination of a cold migration is in a cell to which the server may not move."""
+
+    code, message = "destination_in_other_cell", "Instance {server} cannot move to the cell of host {host}: {why}."
 
 
 class ResizeInvalid(Invalid):
@@ -63,8 +74,7 @@ def resize(
 ) -> None:
     """Start resizing a server. Raises ResizeInvalid, flavor and quota errors, and those of `start_action`.
 
-    cross_cell: allow a move to another cell, unless the server has shares, since each cell tracks share usage
-    separately.
+    cross_cell: the policy allows a move to another cell.
     """
     server, _ = require_cell(found)
     actions.check(api, actions.ROWS["resize"], server, ctx)
@@ -82,7 +92,7 @@ def resize(
         pci_requests=pci_requests,
         auto_disk_config=None if disk_config is None else disk_config == "AUTO",
         same_host=api.settings.allow_resize_to_same_host,
-        cross_cell=cross_cell and not SHARES.used_by(api, server),
+        cross_cell=cross_cell and can_change_cell(api, server),
     )
     call = begin_call(
         api, ctx, found, "resize", lambda c: migration_setup.add_record(c, ctx, server, move, "resize", "pre-migrating")
@@ -90,6 +100,11 @@ def resize(
     with call.guard(refused=lambda connection: migrations.delete(connection, move.migration)):
         _charge_quota(api, server, flavor)
     call.proceed(move)
+
+
+def can_change_cell(api: ApiContext, server: Server) -> bool:
+    """Return whether a server can move to another cell. With shares it cannot: each cell tracks their usage."""
+    return not SHARES.used_by(api, server)
 
 
 def _check_flavor(server: Server, spec: RequestSpec, flavor: FlavorSpec) -> None:
@@ -125,15 +140,20 @@ def _charge_quota(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
         build_requests.set_size(connection, server.uuid, *size)
 
 
-def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None) -> str:
+def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None, *, cross_cell: bool = False) -> str:
     """Start a cold migration and return its UUID.
 
-    Raises HostNotFound, SameHostInvalid, and the errors of `start_action`.
+    cross_cell: the policy allows a move to another cell.
+    Raises HostNotFound, HostInOtherCell, SameHostInvalid, and the errors of `start_action`.
     """
-    server, _ = require_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, actions.ROWS["migrate"], server, ctx)
     migration_setup.check_destination(api, server, host)
-    move = Move(ids.new_uuid(), to_host=host, stopped=server.vm_state == states.STOPPED)
+    crosses = cross_cell and can_change_cell(api, server)
+    if host is not None and not crosses and hosts.get_cell(api, host).uuid != cell:
+        why = "it has shares" if cross_cell else f"the policy rule {CROSS_CELL_RULE} does not allow it"
+        raise HostInOtherCell(server=server.uuid, host=host, why=why)
+    move = Move(ids.new_uuid(), to_host=host, stopped=server.vm_state == states.STOPPED, cross_cell=crosses)
     start_action(
         api,
         ctx,

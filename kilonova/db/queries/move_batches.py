@@ -24,6 +24,7 @@ class Member(msgspec.Struct, frozen=True):
     destination: the target host, once known.
     reason: why the server is waiting or was not moved.
     busy_since: when the batch began to wait for another action on the server to finish.
+    cross_cell: the server may move to another cell.
     """
 
     server: str
@@ -34,6 +35,7 @@ class Member(msgspec.Struct, frozen=True):
     destination: str | None = None
     reason: str | None = None
     busy_since: datetime | None = None
+    cross_cell: bool = False
 
 
 class Batch(msgspec.Struct, frozen=True):

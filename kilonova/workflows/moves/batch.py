@@ -17,7 +17,7 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.move_batches import KINDS, find_obstacle
-from kilonova.compute.servers import actions, migration_setup, resize
+from kilonova.compute.servers import actions, lookup, migration_setup, resize
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.migration_setup import Move
@@ -93,7 +93,7 @@ def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     unfinished = [entry.server for entry in members if entry.status in ("waiting", "moving")]
     by_uuid = {server.uuid: server for server in servers.get_many(database, unfinished) if not server.deleted}
     members = [
-        _refresh_member(api, run, entry, by_uuid.get(entry.server)) if entry.status == "moving" else entry
+        _refresh_member(api, run, entry, _locate(api, run, entry, by_uuid)) if entry.status == "moving" else entry
         for entry in members
     ]
     moving = sum(entry.status == "moving" for entry in members)
@@ -159,23 +159,40 @@ def _mark_busy(member: Member, reason: str) -> Member:
     return replace(member, status=status, reason=reason, busy_since=since)
 
 
-def _refresh_member(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
+def _locate(api: ApiContext, run: BatchRun, member: Member, local: Mapping[str, Server]) -> FoundServer | None:
+    """Return a moving server with the cell that has its rows now, or None if it was deleted.
+
+    local: the servers in the batch's own cell, by UUID.
+    """
+    if not member.cross_cell:
+        return FoundServer(local[member.server], run.database) if member.server in local else None
+    try:
+        return lookup.find(api, Context(is_admin=True, overwrite=False), member.server)
+    except lookup.ServerNotFound:
+        return None
+
+
+def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: FoundServer | None) -> Member:
     """Return a server's record in a batch of migrations (`member`), updated from its migration's status.
 
     A cold migration that has finished is also confirmed.
     """
-    with api.cells.database(run.database).read() as connection:
-        migration = migrations.get(connection, member.migration or "")
-    if server is None or migration is None:
+    if found is None:
         return replace(member, status="gone", reason=None)
+    if found.server.task_state == states.CHANGING_CELL:
+        return member
+    with api.cells.database(found.cell or run.database).read() as connection:
+        migration = migrations.get(connection, member.migration or "")
+    if migration is None:  # with `cross_cell`, its rows have just left this cell
+        return member if member.cross_cell else replace(member, status="gone", reason=None)
     member = replace(member, destination=migration.dest_compute)
     if migration.status in ("completed", "confirmed", "done"):
         return replace(member, status="moved", reason=None)
     if migration.status not in migrations.UNDER_WAY:
         return replace(member, status="stays", destination=None, reason=_get_failure_reason(api, run, migration))
-    if migration.status == "finished":
+    if migration.status == "finished" and not (member.cross_cell and found.server.task_state):
         try:
-            resize.confirm_if_healthy(api, _create_context(run), FoundServer(server, run.database))
+            resize.confirm_if_healthy(api, _create_context(run), found)
         except (Conflict, Invalid) as error:
             return _mark_busy(member, f"Its migration is not confirmed: {error.text}")
     return member
@@ -211,7 +228,8 @@ def _start_move(
     """
     kind, ctx = KINDS[batch.kind], _create_context(run)
     method = kind.ways[server.vm_state]
-    params = Move(ids.new_uuid(), batch.host if kind.inwards else None, stopped=server.vm_state == states.STOPPED)
+    host = batch.host if kind.inwards else None
+    params = Move(ids.new_uuid(), host, stopped=server.vm_state == states.STOPPED, cross_cell=member.cross_cell)
     if not servers.update(connection, server.uuid, {}, version=server.version):
         return member
     try:

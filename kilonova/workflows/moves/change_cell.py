@@ -1,4 +1,4 @@
-"""Workflow `change_cell`: moves a server's database rows to its host's cell, after a cross-cell resize or revert.
+"""Workflow `change_cell`: moves a server's database rows to its host's cell, after a move across cells or its revert.
 
 No transaction spans two databases. So the rows are frozen, then copied, and then the instance mapping decides which of
 the two cells keeps them. The server remains usable while its rows are in the wrong cell. After a failure, a periodic

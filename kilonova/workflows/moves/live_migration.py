@@ -68,7 +68,6 @@ def live_migration() -> Workflow[Move, MoveState]:
             live_migration_steps.clear_source,
             NOTHING,
             why="The source disconnects volumes, and deletes the disks that were copied.",
-            notifies=("live_migration_post_dest.end",),
         ),
         Step(
             "release",
@@ -168,7 +167,7 @@ def _list_notifications(run: MoveRun) -> list[str]:
         for phase in ("start", "end")
     ]
     if has_moved(run):
-        names.append("post.end")
+        names += ("post_dest.end", "post.end")
     elif run.state.plan is not None:
         names += ("rollback.start", "rollback_dest.start", "rollback_dest.end", "rollback.end")
     return [f"live_migration_{name}" for name in names]

@@ -75,7 +75,7 @@ def resize() -> Workflow[Move, MoveState]:
     steps = (
         SETTLE,
         Step("check", check_disks, NOTHING, why="Local disks cannot become smaller.", event="cold_migrate"),
-        replace(SCHEDULE, notifies=("resize_prep.start",)),
+        SCHEDULE,
         Step(
             "pack",
             agent_commands.build_command_step(
@@ -86,7 +86,7 @@ def resize() -> Workflow[Move, MoveState]:
             task_state="resize_migrating",
             prior_event=("compute_prep_resize", get_first_choice),
             event="compute_resize_instance",
-            notifies=("resize_prep.end", "resize.start"),
+            notifies=("resize_prep.start", "resize_prep.end", "resize.start"),
         ),
         try_on_each_host(
             replace(CONNECT, task_state="resize_migrated"),

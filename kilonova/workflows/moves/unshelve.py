@@ -51,7 +51,12 @@ def unshelve() -> Workflow[Move, MoveState]:
         replace(SCHEDULE, why="The undo releases any host that was claimed.", event="schedule_instances"),
         try_on_each_host(
             ACCELERATORS,
-            replace(CONNECT, event="compute_unshelve_instance", event_host=get_destination_host),
+            replace(
+                CONNECT,
+                event="compute_unshelve_instance",
+                event_host=get_destination_host,
+                notifies=("unshelve.start",),
+            ),
             replace(SPAWN, task_state="spawning"),
             PLUG,
         ),

@@ -14,7 +14,7 @@ from kilonova.http.versions import Since
 
 _SERVERS: Final = "os_compute_api:servers:"
 _MIGRATE: Final = "os_compute_api:os-migrate-server:migrate"
-_CROSS_CELL: Final = "compute:servers:resize:cross_cell"
+_CROSS_CELL: Final = resizing.CROSS_CELL_RULE
 
 
 def resize(req: ServerRequest) -> None:
@@ -28,7 +28,7 @@ def migrate(req: ServerRequest) -> None:
     host = (req.body or {}).get("host") if req.flag("host") else None
     if host is not None:
         req.authorize(_MIGRATE + ":host", req.target)
-    resizing.migrate(req.api, req.ctx, req.target, host)
+    resizing.migrate(req.api, req.ctx, req.target, host, cross_cell=req.allowed(_CROSS_CELL, req.target))
 
 
 def confirm(req: ServerRequest) -> None:
@@ -50,9 +50,9 @@ OPS: Final = (
         target=find_server, body=_FLAVOR, ok=202, errors=(400, 401, 403, 404, 409),
     ),
     Op(
-        "POST", "/servers/{id}/action", migrate, action="migrate", policy=_MIGRATE, also=(_MIGRATE + ":host",),
-        target=find_server, body=_HOST, ok=202, errors=(400, 403, 404, 409), faults={HostNotFound: 400},
-        flags={"host": "2.56"},
+        "POST", "/servers/{id}/action", migrate, action="migrate", policy=_MIGRATE,
+        also=(_MIGRATE + ":host", _CROSS_CELL), target=find_server, body=_HOST, ok=202, errors=(400, 403, 404, 409),
+        faults={HostNotFound: 400}, flags={"host": "2.56"},
     ),
     Op(
         "POST", "/servers/{id}/action", confirm, action="confirmResize", policy=_SERVERS + "confirm_resize",
