@@ -17,7 +17,11 @@ PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --du
 OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
-OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest
+OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators
+# The tests that need Manila or Cyborg
+SHARE_TESTS := tests/contract/clients/test_shares.py tests/openstack/test_shares.py
+ACCELERATOR_TESTS := tests/contract/clients/test_accelerators.py tests/openstack/test_accelerators.py
+NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS))
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
 FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
@@ -52,7 +56,7 @@ test: $(VENV)/.test  ## Run the first tier of tests, which needs no server and n
 test-integration: $(VENV)/.dev  ## Run the second tier; as root: .ci/with-services make test-integration
 	@$(VENV)/bin/python -m tools.run_parts $(or $(PARTS),servers one-core-parts)
 
-test-openstack: $(VENV)/.dev  ## Test beside real Keystone, Glance, Neutron and Cinder; as root on Debian 12 (some with PARTS=openstack-guest)
+test-openstack: $(VENV)/.dev  ## Test beside real OpenStack services; as root on Debian 12 (some with PARTS=openstack-guest)
 	@$(CLOUD) share $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(OPENSTACK_PARTS))
 
 test-differential: $(VENV)/.dev  ## Record a real Nova and compare Kilonova with it; as root on Debian 12 (some with ARGS=flavors)
@@ -89,19 +93,25 @@ chaos-fixed: $(VENV)/.dev  ## Kill processes while users work, with fixed seeds
 # The parts of test-openstack. Each starts and stops the cloud, unless it runs already.
 
 openstack-contract: $(VENV)/.volumes  ## Run the contract tests of Kilonova's clients against the real services
-	$(CLOUD) run $(PYTEST) tests/contract/clients $(ARGS)
+	$(CLOUD) run $(PYTEST) tests/contract/clients $(NO_OPTIONAL_SERVICES) $(ARGS)
 
 openstack-guest: $(VENV)/.volumes  ## Boot one guest with a new volume and user data, and delete it
 	$(CLOUD) run $(PYTEST) tests/openstack/test_one_guest.py $(ARGS)
 
 openstack-servers: $(VENV)/.volumes  ## Run each operation on servers with QEMU guests, and look for leftovers
-	$(CLOUD) run $(PYTEST) --tier full tests/openstack --ignore=tests/openstack/test_kills.py $(ARGS)
+	$(CLOUD) run $(PYTEST) --tier full tests/openstack --ignore=tests/openstack/test_kills.py $(NO_OPTIONAL_SERVICES) $(ARGS)
 
 openstack-kills: $(VENV)/.volumes  ## Kill Kilonova's processes 20 times while users work, and look for leftovers
 	$(CLOUD) run $(PYTEST) tests/openstack/test_kills.py $(ARGS)
 
 openstack-tempest: $(VENV)/.volumes $(SUITES)/.done  ## Run tempest with logins (ARGS=--resume, or a part of a module's name)
 	$(CLOUD) run $(VENV)/bin/python -m tests.openstack.tempest $(ARGS)
+
+openstack-shares: $(VENV)/.volumes  ## Add Manila to the cloud, and test its client and servers with shares
+	$(CLOUD) run +manila $(PYTEST) $(SHARE_TESTS) $(ARGS)
+
+openstack-accelerators: $(VENV)/.volumes  ## Add Cyborg to the cloud, and test its client and servers with accelerators
+	$(CLOUD) run +cyborg $(PYTEST) $(ACCELERATOR_TESTS) $(ARGS)
 
 # The other parts of test-full
 
@@ -212,13 +222,14 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group client -o requirements/client.lock
 	$(UV_COMPILE) --group peers -o requirements/peers.lock
 	$(UV_COMPILE) --group openstack -o requirements/openstack.lock
+	$(UV_COMPILE) --group manila-cyborg -o requirements/manila-cyborg.lock
 	$(UV_COMPILE) --group nova -o requirements/nova.lock
 	$(UV_COMPILE) --group suites -o requirements/suites.lock
 	$(UV_COMPILE) --group interop -o requirements/interop.lock
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-nova .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-manila-cyborg .venv-nova .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

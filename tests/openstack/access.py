@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from tests.support.waiting import wait_until
 CLOUD = Path(__file__).with_name("cloud")
 ETC = Path(os.environ.get("KILONOVA_TEST_OPENSTACK", "")) / "etc"
 HOSTS = ("host1", "host2")
+ADDRESSES = {"host1": "198.51.100.1", "host2": "198.51.100.2"}
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "300"))
 
 
@@ -47,6 +49,20 @@ def other_host(host):
     return HOSTS[1 - HOSTS.index(host)]
 
 
+@contextmanager
+def failed(project, host):
+    """Kill a host's agent, and mark its service as down."""
+    compute, agent = project.admin.compute, f"kn-agent{host[-1]}"
+    (service,) = compute.get(f"/os-services?host={host}&binary=nova-compute")["services"]
+    control("signal", "KILL", agent)
+    try:
+        compute.put(f"/os-services/{service['id']}", {"forced_down": True})
+        yield
+    finally:
+        control("start", agent)
+        wait_long(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
+
+
 class Refused(AssertionError):
     """A response with a status of 400 or more."""
 
@@ -54,10 +70,10 @@ class Refused(AssertionError):
 class Service:
     """One API. Methods return the decoded body, and raise Refused."""
 
-    def __init__(self, login, kind, prefix="", version=None):
+    def __init__(self, login, kind, prefix="", version=None, header="OpenStack-API-Version"):
         self._api = adapter.Adapter(login, service_type=kind, interface="public", raise_exc=False)
         self._prefix = prefix
-        self._headers = {"OpenStack-API-Version": version} if version else {}
+        self._headers = {header: version} if version else {}
 
     def send(self, method, path, body=None):
         return self._api.request(self._prefix + path, method, json=body, headers=dict(self._headers))
@@ -108,3 +124,5 @@ class User:
         self.image = Service(login, "image", "/v2")
         self.network = Service(login, "network", "/v2.0")
         self.volume = Service(login, "block-storage", version="volume 3.70")
+        self.share = Service(login, "shared-file-system", version="2.82", header="X-OpenStack-Manila-API-Version")
+        self.accelerator = Service(login, "accelerator")

@@ -1,8 +1,9 @@
 """Finds leaked and missing resources by comparing the services and hosts with a project's servers."""
 
 import re
+from collections import Counter
 
-from tests.openstack.access import HOSTS, control, output, wait_long
+from tests.openstack.access import ADDRESSES, HOSTS, control, output, wait_long
 
 UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 INVENTORY = (
@@ -22,6 +23,12 @@ def differences(project):
     ports = project.admin.network.get(f"/ports?project_id={project.id}")["ports"]
     ports = [port for port in ports if not port["device_owner"].startswith("network:")]
     needed, found = _needed(project, servers, ports), set(_found(project, ports))
+    if project.shares:
+        needed.update(_needed_for_shares(project, servers))
+        found.update(_in_manila(project), _mounts())
+    if project.profiles:
+        needed.update(_needed_for_accelerators(project, servers))
+        found.update(_in_cyborg(project))
     return sorted(
         [f"left over: {thing}" for thing in found - needed] + [f"missing: {thing}" for thing in needed - found]
     )
@@ -51,6 +58,59 @@ def _needed(project, servers, ports):
             needed.add(f"attachment {volume['id']} to {name} on {host} #1")
             needed.add(f"volume {volume['id']} {'in-use' if host else 'reserved'}")
     return needed | {f"volume {volume} available" for volume in project.volumes - attached}
+
+
+def _needed_for_shares(project, servers):
+    rules = set()
+    for server in servers:
+        host = server["OS-EXT-SRV-ATTR:host"]
+        for row in project.member.compute.get(f"/servers/{server['id']}/shares")["shares"]:
+            share = row["share_id"]
+            nfs = project.member.share.get(f"/shares/{share}")["share"]["share_proto"] == "NFS"
+            rules.add((share, ADDRESSES[host] if nfs else f"kilonova-{server['id']}"))
+            if server["OS-EXT-STS:power_state"] == 1:
+                yield f"mount of {share} on {host}"
+    yield from (f"rule of {share} for {client} active" for share, client in rules)
+    for kind in ("access_rule show", "access_rule delete", "share delete"):
+        yield from (f"lock {kind} #{number}" for number in range(len(rules)))
+
+
+def _needed_for_accelerators(project, servers):
+    things = []
+    for server in servers:
+        name, host = server["id"], server["OS-EXT-SRV-ATTR:host"]
+        amount = project.profiles.get(server["flavor"]["extra_specs"].get("accel:device_profile"))
+        if host and amount:
+            yield f"allocation {name} on {host}_FakeDevice"
+            things += [f"ARQ of {name} in {project.id} on {host} Bound", f"device of {host}_FakeDevice"] * amount
+    yield from _numbered(things)
+
+
+def _numbered(things):
+    return [f"{thing} #{number}" for thing, count in Counter(things).items() for number in range(count)]
+
+
+def _in_manila(project):
+    manila = project.admin.share
+    for share in project.shares:
+        for rule in manila.send("GET", f"/share-access-rules?share_id={share}").json().get("access_list", ()):
+            yield f"rule of {share} for {rule['access_to']} {rule['state']}"
+    locks = manila.get("/resource-locks?all_projects=true")["resource_locks"]
+    yield from _numbered(f"lock {lock['resource_type']} {lock['resource_action']}" for lock in locks)
+
+
+def _mounts():
+    for host in HOSTS:
+        for share in re.findall(f"/({UUID})/data ", control("on", host, "cat", "/proc/self/mountinfo")):
+            yield f"mount of {share} on {host}"
+
+
+def _in_cyborg(project):
+    """The ARQs of all projects, because unbound ones belong to the service user, and the devices that are in use."""
+    arqs = project.admin.accelerator.get("/accelerator_requests")["arqs"]
+    yield from _numbered("ARQ of {instance_uuid} in {project_id} on {hostname} {state}".format_map(arq) for arq in arqs)
+    query = "SELECT name FROM attach_handles h JOIN deployables d ON d.id = deployable_id WHERE in_use"
+    yield from _numbered(f"device of {name}" for name in control("sql", "-N", "cyborg", "-e", query).split())
 
 
 def _found(project, ports):

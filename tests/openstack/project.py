@@ -22,11 +22,15 @@ def new_project(folder):
 
 
 class Project:
-    """A test project. `volumes`, `ports` and `images` hold the ids that the test created, which are not leaks."""
+    """A test project. `volumes`, `ports`, `images` and `shares` hold the ids that the test created: no leaks.
+
+    profiles: the number of devices of each device profile that the test created.
+    """
 
     def __init__(self, folder, undo):
         self._undo, self.key = undo, folder / "key"
-        self.volumes, self.ports, self.images = set(), set(), set()
+        self.volumes, self.ports, self.images, self.shares = set(), set(), set(), set()
+        self.profiles = {}
         self.admin = User("admin", "admin")
         self._add_member(f"test-{uuid.uuid4().hex[:8]}")
         self._add_network()
@@ -63,7 +67,7 @@ class Project:
         self._undo.callback(neutron.put, f"/routers/{router}/remove_router_interface", {"subnet_id": subnet})
 
     def clear(self):
-        """Delete the project's servers, floating IPs, ports, images and volumes, whoever has created them."""
+        """Delete the project's servers, floating IPs, ports, images and volumes, whoever created them, and `shares`."""
         member = self.member
         for server in member.compute.get("/servers")["servers"]:
             Server(self, server["id"]).delete()
@@ -75,7 +79,9 @@ class Project:
         for image in member.image.get(f"/images?owner={self.id}")["images"]:
             member.image.delete(f"/images/{image['id']}")
         wait_long(self._delete_volumes, explain=lambda: member.volume.get("/volumes/detail"))
-        for ids in (self.volumes, self.ports, self.images):
+        for share in self.shares:
+            self.delete_share(share)
+        for ids in (self.volumes, self.ports, self.images, self.shares):
             ids.clear()
 
     def _delete_volumes(self):
@@ -102,16 +108,40 @@ class Project:
         self.ports.add(made)
         return made
 
+    def new_share(self, protocol="NFS"):
+        manila = self.member.share
+        made = manila.create("share", share_proto=protocol, size=1)["id"]
+        self.shares.add(made)
+        wait_long(lambda: manila.get(f"/shares/{made}")["share"]["status"] == "available")
+        return made
+
+    def delete_share(self, share):
+        """Manila refuses while the share has a locked access rule, so this is repeated."""
+        manila, path = self.member.share, f"/shares/{share}"
+        wait_long(lambda: manila.send("DELETE", path).status_code == 404, explain=lambda: manila.get(path))
+
+    def new_accelerator_flavor(self, *amounts):
+        """Return a flavor with a new device profile, which has a group of Cyborg's fake devices for each amount."""
+        name, cyborg = f"profile-{uuid.uuid4().hex[:8]}", self.admin.accelerator
+        groups = [{"resources:FPGA": str(amount), "trait:CUSTOM_FAKE_DEVICE": "required"} for amount in amounts]
+        cyborg.post("/device_profiles", [{"name": name, "groups": groups}])
+        self._undo.callback(cyborg.delete, f"/device_profiles?value={name}")
+        self.profiles[name] = sum(amounts)
+        flavor = self._create(self.admin.compute, "flavor", name=name, vcpus=1, ram=128, disk=1)
+        specs = {"accel:device_profile": name, "group_policy": "none"}
+        self.admin.compute.post(f"/flavors/{flavor}/os-extra_specs", {"extra_specs": specs})
+        return flavor
+
     def root_volume(self):
         """The fields of a server that boots from a new volume, which is deleted with it."""
         source = {"source_type": "image", "uuid": self.tiny, "boot_index": 0}
         return {"imageRef": "", "block_device_mapping_v2": [source | NEW_VOLUME]}
 
-    def create(self, **fields):
-        """Ask for a server as the member."""
+    def create(self, hints=None, **fields):
+        """Ask for a server as the member. hints: for the scheduler."""
         usual = {"name": "guest", "flavorRef": NANO, "imageRef": self.tiny, "key_name": "key"}
-        made = self.member.compute.create("server", **usual | {"networks": [{"uuid": self.network}]} | fields)["id"]
-        return Server(self, made)
+        body = {"server": usual | {"networks": [{"uuid": self.network}]} | fields, "os:scheduler_hints": hints or {}}
+        return Server(self, self.member.compute.post("/servers", body)["server"]["id"])
 
     def boot(self, **fields):
         return self.create(**fields).booted()

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.openstack.access import HOSTS, control, other_host, wait_long
+from tests.openstack.access import HOSTS, control, failed, other_host, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
@@ -65,20 +65,6 @@ def test_an_evacuation_that_asks_for_the_local_disks_fails_without_shared_storag
         wait_long(lambda: server.show()["status"] == "ACTIVE", explain=server.show)
         assert server.booted().host == other_host(source)
     assert_no_leftovers(project)
-
-
-@contextmanager
-def failed(project, host):
-    """Kill a host's agent, and mark its service as down."""
-    compute, agent = project.admin.compute, f"kn-agent{host[-1]}"
-    (service,) = compute.get(f"/os-services?host={host}&binary=nova-compute")["services"]
-    control("signal", "KILL", agent)
-    try:
-        compute.put(f"/os-services/{service['id']}", {"forced_down": True})
-        yield
-    finally:
-        control("start", agent)
-        wait_long(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
 
 
 @pytest.mark.parametrize("source", HOSTS)  # the router's gateway is on the first

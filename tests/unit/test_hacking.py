@@ -298,6 +298,7 @@ LOCKS = {
     "examples": "requirements/examples.lock", "libvirt": "requirements/libvirt.lock",
     "volumes": "requirements/volumes.lock", "test": "requirements/test.lock",
     "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
+    "manila-cyborg": "requirements/manila-cyborg.lock",
 }  # fmt: skip
 LOCK_FILES = sorted({*LOCKS.values(), "requirements/dev.lock"})
 

@@ -1,4 +1,4 @@
-"""Kilonova's clients of identity, images, network and volumes, with the embedded services or the real ones."""
+"""Kilonova's clients of other services, with the embedded services and the stand-ins, or with the real ones."""
 
 import os
 from contextlib import contextmanager
@@ -10,6 +10,7 @@ from kilonova.conf.load import load
 from kilonova.core.context import Context
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring.process_components import build_clients
+from tests.contract.clients import stand_ins
 from tests.http.compute.cloud import BASE, PASSWORD
 from tests.scenario.running_cloud import SECRETS, start_cloud
 
@@ -51,13 +52,18 @@ class ContractCloud:
 
     def __init__(self, login, *, real):
         self.real, self._login, self._conf = real, login, load(warn=False)
-        self._transport = StatusRecordingTransport(login.transport)
+        self._transport = StatusRecordingTransport(login.transport if real else self._add_stand_ins())
         self._service = self.tokens("nova", "service", login.service_password)
         self.clients = build_clients(
             lambda group: create_rest_client(self._conf, group, self._transport, self._service)
         )
         self.without_service_token = build_clients(self.rest)
         self.member, self.other, self.admin = (self.context(name, name) for name in ("demo", login.other, "admin"))
+
+    def _add_stand_ins(self):
+        for group, url in stand_ins.ENDPOINTS.items():
+            self._conf.set_override("endpoint_override", url, group)
+        return stand_ins.add_stand_ins(self._login.transport, lambda token: self.clients.identity.validate(token))
 
     def tokens(self, user, project, password=None):
         login = self._login
@@ -75,7 +81,7 @@ class ContractCloud:
         return Context(auth_token=token, roles=roles, overwrite=False, **ids)
 
     def rest(self, group, ctx=None):
-        """A plain client without a service token, for set-up. group: `cinder`, `neutron`, `glance` or `keystone`."""
+        """A plain client without a service token, for set-up. group: its options, such as `cinder`."""
         return (
             create_rest_client(self._conf, group, self._transport, self._service).without_service_token().as_user(ctx)
         )

@@ -1,15 +1,24 @@
-"""Every method of the four clients has a case."""
+"""Every method of these clients has a case."""
 
 import importlib
 
 import pytest
 
+from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.images import HttpImages
 from kilonova.clients.network import HttpNetwork
+from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 
-CLIENTS = {"identity": HttpIdentity, "images": HttpImages, "network": HttpNetwork, "volumes": HttpVolumes}
+CLIENTS = {
+    "accelerators": HttpAccelerators,
+    "identity": HttpIdentity,
+    "images": HttpImages,
+    "network": HttpNetwork,
+    "shares": HttpShares,
+    "volumes": HttpVolumes,
+}
 
 
 @pytest.mark.parametrize("service", CLIENTS)

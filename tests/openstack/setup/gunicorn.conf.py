@@ -1,4 +1,4 @@
-"""Settings of gunicorn for the APIs of Keystone, Glance, Neutron, Cinder and Barbican."""
+"""Settings of gunicorn for the APIs of the OpenStack services."""
 
 import gc
 import os

@@ -21,7 +21,7 @@ install_debian() ( # install_debian PACKAGE...: without starting their services
         -o Dpkg::Options::=--force-unsafe-io "$@" >/dev/null
 )
 
-install_services() { # install_services openstack|nova: with Debian's Python, for which Ceph's bindings are built
+install_services() { # install_services GROUP: with Debian's Python, for which Ceph's bindings are built
     local venv=$ROOT/.venv-$1 lock=$ROOT/requirements/$1.lock uv=$ROOT/.venv/bin/uv
     cmp -s "$lock" "$venv/.installed" && return
     [ -x "$venv/bin/python" ] || "$uv" venv --quiet --python /usr/bin/python3.11 "$venv"

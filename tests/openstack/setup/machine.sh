@@ -15,6 +15,8 @@ mkdir -m 1777 /run/tmp
 
 if [ "$name" = controller ]; then # The hosts are started from here, and inherit these mounts.
     mount -n --bind "$state/etc/ceph" /etc/ceph
+    mkdir -p "$state/exports" # Manila's shares: a file system of their own, so that bind mounts count as mount points
+    mount -n -t tmpfs exports "$state/exports"
     printf '%s\n' '127.0.0.1 localhost' '198.51.100.10 controller' '198.51.100.1 host1' '198.51.100.2 host2' >/run/hosts
     mount -n --bind /run/hosts /etc/hosts
     # Guests are emulated on every machine, and libvirt need not probe a second QEMU.

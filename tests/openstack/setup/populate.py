@@ -30,6 +30,8 @@ ENDPOINTS = {
     "neutron": ("network", "http://controller:9696"),
     "cinder": ("block-storage", "http://controller:8776/v3"),
     "barbican": ("key-manager", "http://controller:9311"),
+    "manila": ("shared-file-system", "http://controller:8786/v2"),
+    "cyborg": ("accelerator", "http://controller:6666/v2"),
 }
 
 
@@ -72,6 +74,32 @@ def barbican():
     register("barbican")
 
 
+def manila():
+    register("manila")
+
+
+def share_type():
+    manila = adapter.Adapter(ADMIN, endpoint_override=ENDPOINTS["manila"][1])
+    ensure(manila, "/types", "share_type", {"name": "default"}, extra_specs={"driver_handles_share_servers": False})
+
+
+def check_share_pools():
+    """Fail until Manila's scheduler knows the back end."""
+    headers = {"X-OpenStack-Manila-API-Version": "2.82"}
+    assert ADMIN.get(f"{ENDPOINTS['manila'][1]}/scheduler-stats/pools", headers=headers).json()["pools"]
+
+
+def cyborg():
+    register("cyborg")
+
+
+def check_device(host):
+    """Fail until Cyborg has reported a host's device to Placement."""
+    path = f"/resource_providers?name={host}_FakeDevice&resources=FPGA:1&required=CUSTOM_FAKE_DEVICE"
+    found = ADMIN.get(f"http://controller:8778{path}", headers={"OpenStack-API-Version": "placement 1.39"})
+    assert found.json()["resource_providers"]
+
+
 def image(name, file):
     glance = adapter.Adapter(ADMIN, endpoint_override="http://controller:9292/v2")
     if not glance.get(f"/images?name={name}").json()["images"]:
@@ -112,5 +140,7 @@ def flavors():
 
 
 if __name__ == "__main__":
-    parts = {part.__name__: part for part in (identity, barbican, image, networks, volumes, check_pools, flavors)}
+    required = (identity, image, networks, volumes, check_pools, flavors)
+    optional = (barbican, manila, share_type, check_share_pools, cyborg, check_device)
+    parts = {part.__name__: part for part in (*required, *optional)}
     parts[sys.argv[1]](*sys.argv[2:])

@@ -162,13 +162,3 @@ up_cinder() {
     await_process cinder-volume "${POPULATE[@]}" check_pools
     ready Cinder
 }
-
-up_barbican() {
-    configure barbican barbican.conf every-service.conf
-    populate barbican
-    # Barbican finds its file in HOME. Its own WSGI module would read the pipeline only from /etc/barbican.
-    ln -sf "$ETC/barbican.conf" "$HOME/barbican.conf"
-    serve barbican 9311 barbican.conf "paste.deploy:loadapp('config:$VENV/etc/barbican/barbican-api-paste.ini')"
-    await_api barbican http://controller:9311
-    ready Barbican
-}
