@@ -146,6 +146,7 @@ class Agent:
             ),
             steer_migration.name: self._migrations.steer,
             calls.cache_images.name: self._cache_images,
+            calls.caching_progress.name: lambda _ctx, request: self._image_caching.get_progress(request),
             calls.console_address.name: self._get_console_address,
             calls.console_output.name: self._get_console_output,
             calls.guest_diagnostics.name: self._get_diagnostics,

@@ -8,15 +8,30 @@ the contents of payloads.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
 
-MAX_QUEUED: Final = 1000
+MAX_QUEUED: Final = 20_000
+"""Enough for a thousand new servers, with `instance.update` and in both formats."""
 
 Payload = Callable[[], Mapping[str, Any]]
+
+
+@dataclass(frozen=True, slots=True)
+class NotificationOptions:
+    """The options of `[notifications]` that add notifications or fields.
+
+    on_state_change: `vm_state` or `vm_and_task_state` to send `instance.update`.
+    block_devices, shares: whether the payloads of servers list these.
+    """
+
+    on_state_change: str | None = None
+    block_devices: bool = False
+    shares: bool = False
 
 
 class _NullSender:
@@ -41,7 +56,9 @@ class Notifications:
         sender: Callable[[], Sender] | None,
         formats: frozenset[bool] = frozenset((True, False)),
         queued: int = MAX_QUEUED,
+        options: NotificationOptions = NotificationOptions(),
     ) -> None:
+        self.options = options
         self._create_sender, self._formats = sender, formats if sender is not None else frozenset()
         self._sender: Sender | None = None
         self._queue: BackgroundQueue[Callable[[], Notification]] = BackgroundQueue(
@@ -64,21 +81,34 @@ class Notifications:
         """The number of notifications sent."""
         return self._queue.done
 
+    @property
+    def enabled(self) -> bool:
+        """Whether notifications are sent in any format."""
+        return bool(self._formats)
+
     def is_enabled(self, *, versioned: bool) -> bool:
         """Return whether versioned notifications are enabled, or legacy ones if `versioned` is false."""
         return versioned in self._formats
 
     def send(
-        self, event_type: str, payload: Payload, publisher: str, *, versioned: bool, ctx: Context | None = None
+        self,
+        event_type: str,
+        payload: Payload,
+        publisher: str,
+        *,
+        versioned: bool,
+        ctx: Context | None = None,
+        error: bool = False,
     ) -> None:
         """Queue a notification if its format is enabled and the queue has room. Never blocks or raises.
 
         payload: called later in the sending thread, so the data that it reads must not change.
         publisher: in the form `service:host`.
+        error: send it with the priority ERROR.
         """
         if self.is_enabled(versioned=versioned):
             context = ctx.to_message() if ctx is not None else {}
-            self.add(lambda: Notification(event_type, publisher, payload(), versioned, context))
+            self.add(lambda: Notification(event_type, publisher, payload(), versioned, context, error))
 
     def add(self, build: Callable[[], Notification]) -> None:
         """Queue a function that the sending thread calls to build a notification. Never blocks.
@@ -122,7 +152,9 @@ def from_conf(conf: Any) -> Notifications:
     topics = tuple(conf.notifications.versioned_notifications_topics)
     formats_by_option = {"both": (True, False), "versioned": (True,), "unversioned": (False,)}
     formats = frozenset(formats_by_option[conf.notifications.notification_format])
-    return Notifications(lambda: oslo_notifier.Notifier(options, topics), formats)
+    group = conf.notifications
+    chosen = NotificationOptions(group.notify_on_state_change, group.bdms_in_notifications, group.include_share_mapping)
+    return Notifications(lambda: oslo_notifier.Notifier(options, topics), formats, options=chosen)
 
 
 def wrap_versioned(name: str, version: str, data: Mapping[str, Any]) -> dict[str, Any]:

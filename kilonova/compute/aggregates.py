@@ -7,14 +7,16 @@ whose aggregates have the same UUIDs, and the scheduler is notified of changes.
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 
 from kilonova.cells.cell_databases import API
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.crash_safe_call import JournaledCall, hold
-from kilonova.core import ids
+from kilonova.compute.notifications import resources
+from kilonova.core import clock, ids
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unavailable
 from kilonova.db.queries import aggregates
@@ -102,20 +104,45 @@ def find(api: ApiContext, aggregate_id: int) -> Aggregate:
 
 def create(api: ApiContext, name: str, zone: str | None) -> Aggregate:
     """Create an aggregate, which is an availability zone if `zone` is given. Raises AggregateExists."""
+    new = Aggregate(0, ids.new_uuid(), name, (), {} if zone is None else {ZONE: zone}, clock.utcnow(), None)
+    return _notify_around(api, "create", new, lambda: find(api, _insert(api, new)))
+
+
+def _insert(api: ApiContext, new: Aggregate) -> int:
     try:
         with api.cells.api.write() as connection:
-            aggregate_id = aggregates.insert(connection, ids.new_uuid(), name)
-            if zone is not None:
-                aggregates.set_metadata(connection, aggregate_id, {ZONE: zone})
+            aggregate_id = aggregates.insert(connection, new.uuid, new.name)
+            if new.metadata:
+                aggregates.set_metadata(connection, aggregate_id, new.metadata)
     except Exception as error:
         if not aggregates.is_duplicate(error):
             raise
-        raise AggregateExists(name=name) from None
-    return find(api, aggregate_id)
+        raise AggregateExists(name=new.name) from None
+    return aggregate_id
+
+
+def _notify_around(api: ApiContext, event: str, before: Aggregate, change: Callable[[], Aggregate]) -> Aggregate:
+    """Make a change between the notifications of its start and its end. change: returns the changed aggregate."""
+    resources.send_aggregate(api, f"{event}.start", before)
+    with resources.report_errors(api):
+        after = change()
+    resources.send_aggregate(api, f"{event}.end", after)
+    return after
 
 
 def update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Mapping[str, str | None]) -> Aggregate:
     """Rename an aggregate and change its metadata. Raises AggregateExists, ZoneNameInvalid and ZoneConflict."""
+    with resources.report_errors(api):
+        changed = _update(api, aggregate, name, changes)
+    renamed = replace(aggregate, name=changed.name)
+    for event, is_changed, after in (("update_prop", name is not None, renamed), ("update_metadata", changes, changed)):
+        if is_changed:
+            resources.send_aggregate(api, f"{event}.start", renamed)
+            resources.send_aggregate(api, f"{event}.end", after)
+    return changed
+
+
+def _update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Mapping[str, str | None]) -> Aggregate:
     zone, what = changes.get(ZONE), f"update aggregate {aggregate.name}"
     if ZONE in changes:
         if not zone:
@@ -139,9 +166,14 @@ def update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Map
 
 def delete(api: ApiContext, aggregate: Aggregate) -> None:
     """Delete an aggregate. Raises AggregateHasHosts."""
-    with api.cells.api.write() as connection:
-        if not aggregates.delete(connection, aggregate.id):
-            raise AggregateHasHosts(aggregate=aggregate.name, hosts=", ".join(aggregate.hosts))
+
+    def remove() -> Aggregate:
+        with api.cells.api.write() as connection:
+            if not aggregates.delete(connection, aggregate.id):
+                raise AggregateHasHosts(aggregate=aggregate.name, hosts=", ".join(aggregate.hosts))
+        return aggregate
+
+    _notify_around(api, "delete", aggregate, remove)
 
 
 def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
@@ -151,6 +183,11 @@ def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
     """
     node = hosts.get_node(api, host)
     aggregate = find(api, aggregate_id)
+    provider = None if node is None else node.uuid
+    return _notify_around(api, "add_host", aggregate, lambda: _add_host(api, aggregate, host, provider))
+
+
+def _add_host(api: ApiContext, aggregate: Aggregate, host: str, provider: str | None) -> Aggregate:
     if host in aggregate.hosts:
         raise HostInAggregate(aggregate=aggregate.name, host=host)
     what = f"add host {host} to aggregate {aggregate.name}"
@@ -162,7 +199,7 @@ def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
             if current.zone is not None:
                 _check_one_zone(connection, current, current.zone, [host], what)
             aggregates.add_host(connection, aggregate.id, host)
-            mirroring = None if node is None else _journal_mirroring(connection, api, node.uuid, host)
+            mirroring = None if provider is None else _journal_mirroring(connection, api, provider, host)
     except Exception as error:
         if not aggregates.is_duplicate(error):
             raise
@@ -170,7 +207,7 @@ def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
     hosts.notify_scheduler(api, [host])
     if mirroring is not None:
         _add_in_placement(api, mirroring, aggregate, host)
-    return find(api, aggregate_id)
+    return find(api, aggregate.id)
 
 
 def _journal_mirroring(connection: Connection, api: ApiContext, provider: str, host: str) -> JournaledCall:
@@ -207,20 +244,24 @@ def _add_in_placement(api: ApiContext, call: JournaledCall, aggregate: Aggregate
 def remove_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
     """Remove a host from an aggregate. Raises AggregateNotFound, HostNotInAggregate, HostNotFound and ZoneConflict."""
     aggregate = find(api, aggregate_id)
-    if host not in aggregate.hosts:
-        raise HostNotInAggregate(aggregate=aggregate.name, host=host)
-    if aggregate.zone is not None:
-        what = f"remove host {host} from aggregate {aggregate.name}"
-        _check_servers_keep_zone(api, aggregate, None, [host], what)
-    drop_host(api, aggregate, host)
-    return find(api, aggregate_id)
+    with resources.report_errors(api):
+        if host not in aggregate.hosts:
+            raise HostNotInAggregate(aggregate=aggregate.name, host=host)
+        if aggregate.zone is not None:
+            what = f"remove host {host} from aggregate {aggregate.name}"
+            _check_servers_keep_zone(api, aggregate, None, [host], what)
+    return drop_host(api, aggregate, host)
 
 
-def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> None:
+def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> Aggregate:
     """Remove a host from an aggregate without checking whether its servers would change zone.
 
     Placement is updated first. Raises HostNotFound, HostNotInAggregate and ZoneConflict.
     """
+    return _notify_around(api, "remove_host", aggregate, lambda: _drop_host(api, aggregate, host))
+
+
+def _drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> Aggregate:
     node = hosts.get_node(api, host)
 
     def drop(connection: Connection) -> None:
@@ -237,6 +278,7 @@ def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> None:
             _remove_in_placement(api, node.uuid, aggregate, host)
         call.finish(drop)
     hosts.notify_scheduler(api, [host])
+    return aggregates.get(api.cells.api, aggregate.id) or replace(aggregate, hosts=())  # deleted meanwhile
 
 
 def _remove_in_placement(api: ApiContext, provider: str, aggregate: Aggregate, host: str) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.notifications import resources
 from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -123,13 +124,16 @@ def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
         existing = flavors.get(api.cells.api, row["flavorid"])
         what, value = ("ID", row["flavorid"]) if existing else ("name", row["name"])
         raise FlavorExists(what=what, value=value) from None
-    return _get_flavor(api, row["flavorid"])
+    flavor = _get_flavor(api, row["flavorid"])
+    resources.send_flavor(api, "create", flavor)
+    return flavor
 
 
 def set_description(api: ApiContext, ctx: Context, flavor: FlavorSpec, text: str | None) -> FlavorSpec:
     """Change a flavor's description and return the updated flavor."""
     with api.cells.api.write() as connection:
         flavors.set_description(connection, flavor.id, text)
+    resources.send_flavor(api, "update", flavor)
     return find(api, ctx, flavor.flavorid)
 
 
@@ -137,6 +141,7 @@ def delete(api: ApiContext, flavor: FlavorSpec) -> None:
     """Delete a flavor. Existing servers are unaffected, as each stores a copy of its flavor."""
     with api.cells.api.write() as connection:
         flavors.delete(connection, flavor.id)
+    resources.send_flavor(api, "delete", flavor)
 
 
 def set_specs(api: ApiContext, flavor: FlavorSpec, specs: Mapping[str, Any]) -> None:
@@ -147,6 +152,7 @@ def set_specs(api: ApiContext, flavor: FlavorSpec, specs: Mapping[str, Any]) -> 
     with api.cells.api.write() as connection:
         _lock(connection, flavor)
         flavors.set_specs(connection, flavor.id, {key: str(value) for key, value in specs.items()})
+    resources.send_flavor(api, "update", flavor)
 
 
 def _lock(connection: Connection, flavor: FlavorSpec) -> None:
@@ -159,6 +165,7 @@ def drop_spec(api: ApiContext, flavor: FlavorSpec, key: str) -> None:
     with api.cells.api.write() as connection:
         if not flavors.delete_spec(connection, flavor.id, key):
             raise ExtraSpecNotFound(flavor=flavor.flavorid, key=key)
+    resources.send_flavor(api, "update", flavor)
 
 
 def list_access(api: ApiContext, flavor: FlavorSpec) -> list[str]:
@@ -185,6 +192,7 @@ def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: b
         if not flavors.is_duplicate(error):
             raise
         raise AccessExists(flavor=flavor.flavorid, project=project) from None
+    resources.send_flavor(api, "update", flavor)
     return flavors.list_projects(api.cells.api, flavor.id)
 
 
@@ -193,4 +201,5 @@ def revoke(api: ApiContext, flavor: FlavorSpec, project: str) -> list[str]:
     with api.cells.api.write() as connection:
         if not flavors.revoke(connection, flavor.id, project):
             raise AccessNotFound(flavor=flavor.flavorid, project=project)
+    resources.send_flavor(api, "update", flavor)
     return flavors.list_projects(api.cells.api, flavor.id)

@@ -9,6 +9,7 @@ from typing import Any
 
 from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.notifications import resources
 from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound, OverQuota
@@ -85,17 +86,26 @@ def create(
     kind: ssh or x509. The quota is checked before the key, and again under the user's lock when the pair is stored.
     Raises KeypairsOverQuota, PublicKeyInvalid and KeypairExists.
     """
+    with resources.report_errors(api):
+        return _create(api, ctx, user_id, name, kind, public_key)
+
+
+def _create(
+    api: ApiContext, ctx: Context, user_id: str, name: str, kind: str, public_key: str | None
+) -> tuple[Any, str | None]:
     database, read_limits = api.cells.api, quotas.build_caller_limits_reader(api, ctx)
     with database.read() as connection:
         _check_quota(api, connection, read_limits(connection), ctx, user_id)
-    private = None
+    private, event = None, "create" if public_key is None else "import"
+    row = {"user_id": user_id, "name": name, "type": kind, "public_key": public_key}
+    resources.send_keypair(api, f"{event}.start", row)
     if public_key is None:
         if keypairs.get(database, user_id, name) is not None:  # before a pair is generated, which is expensive
             raise KeypairExists(name=name)
         private, public_key, fingerprint = _generate_pair(kind, user_id)
     else:
         fingerprint = compute_fingerprint(kind, public_key)
-    row = {"user_id": user_id, "name": name, "type": kind, "public_key": public_key, "fingerprint": fingerprint}
+    row |= {"public_key": public_key, "fingerprint": fingerprint}
     try:
         with database.write() as connection:
             quota_rows.lock(connection, user_id)
@@ -105,6 +115,7 @@ def create(
         if not keypairs.is_duplicate(error):
             raise
         raise KeypairExists(name=name) from None
+    resources.send_keypair(api, f"{event}.end", row)
     return find(api, user_id, name), private
 
 
@@ -117,9 +128,13 @@ def _check_quota(api: ApiContext, connection: Connection, limits: quotas.Limits,
 
 def delete(api: ApiContext, user_id: str, name: str) -> None:
     """Remove a key pair. Raises KeypairNotFound."""
-    with api.cells.api.write() as connection:
-        if not keypairs.delete(connection, user_id, name):
-            raise KeypairNotFound(name=name, user=user_id)
+    with resources.report_errors(api):
+        row = find(api, user_id, name)._asdict()
+        resources.send_keypair(api, "delete.start", row)
+        with api.cells.api.write() as connection:
+            if not keypairs.delete(connection, user_id, name):
+                raise KeypairNotFound(name=name, user=user_id)
+    resources.send_keypair(api, "delete.end", row)
 
 
 def _format_digest(digest: str) -> str:

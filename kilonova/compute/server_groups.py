@@ -10,6 +10,7 @@ from typing import Any
 from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
+from kilonova.compute.notifications import resources
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound, OverQuota
@@ -117,11 +118,14 @@ def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping
             raise RulesInvalid(policy=policy)
         text = json.dump_str(dict(rules))
         server_groups.insert(connection, uuid, name, policy, text, project, ctx.user_id)
+    resources.prepare_group(api, "create", uuid)()
     return find(api, ctx, uuid)
 
 
 def delete(api: ApiContext, group: ServerGroup) -> None:
     """Delete a server group, but not its servers. Raises GroupNotFound."""
+    notify = resources.prepare_group(api, "delete", group.uuid)
     with api.cells.api.write() as connection:
         if not server_groups.delete(connection, group.uuid):
             raise GroupNotFound(group=group.uuid)
+    notify()

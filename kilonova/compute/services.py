@@ -13,6 +13,7 @@ from kilonova.compute.availability_zones import HIDDEN_SERVICES
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.crash_safe_call import hold
 from kilonova.compute.hosts import HostNotFound
+from kilonova.compute.notifications import resources
 from kilonova.core import clock, ids
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, Invalid, Unavailable
@@ -178,10 +179,7 @@ def set_status(api: ApiContext, service: Service, cell: Cell, *, enabled: bool, 
 
     A disabled host gets no new servers but keeps its existing servers.
     """
-    _check_compute(service)
-    with cell.database.write() as connection:
-        services.set_disabled(connection, service.id, disabled=not enabled, reason=reason)
-    _notify(api, service.host)
+    _change(api, service, cell, enabled, reason, None)
 
 
 def set_forced_down(api: ApiContext, service: Service, cell: Cell, *, forced_down: bool) -> None:
@@ -189,12 +187,7 @@ def set_forced_down(api: ApiContext, service: Service, cell: Cell, *, forced_dow
 
     Raises NotComputeService and EvacuationsPending.
     """
-    _check_compute(service)
-    with cell.database.write() as connection:
-        if not forced_down and service.forced_down and host_workload.was_evacuated(connection, service.host):
-            raise EvacuationsPending(host=service.host)
-        services.set_forced_down(connection, service.id, forced_down=forced_down)
-    _notify(api, service.host)
+    _change(api, service, cell, None, None, forced_down)
 
 
 def update(
@@ -209,10 +202,7 @@ def update(
         raise ReasonWithoutDisabling
     if status is None and forced_down is None:
         raise NothingToUpdate
-    if forced_down is not None:
-        set_forced_down(api, service, cell, forced_down=forced_down)
-    if status is not None:
-        set_status(api, service, cell, enabled=status == "enabled", reason=reason)
+    _change(api, service, cell, None if status is None else status == "enabled", reason, forced_down)
     with cell.database.read() as connection:
         return get_status(api, services.require_service(connection, service.uuid))
 
@@ -222,9 +212,20 @@ def _check_compute(service: Service) -> None:
         raise NotComputeService(binary=service.binary)
 
 
-def _notify(api: ApiContext, host: str) -> None:
-    hosts.notify_scheduler(api, [host])
-    hosts.request_report(api, host)
+def _change(
+    api: ApiContext, service: Service, cell: Cell, enabled: bool | None, reason: str | None, forced_down: bool | None
+) -> None:
+    _check_compute(service)
+    with cell.database.write() as connection:
+        if forced_down is not None:
+            if not forced_down and service.forced_down and host_workload.was_evacuated(connection, service.host):
+                raise EvacuationsPending(host=service.host)
+            services.set_forced_down(connection, service.id, forced_down=forced_down)
+        if enabled is not None:
+            services.set_disabled(connection, service.id, disabled=not enabled, reason=reason)
+    resources.send_compute_services(api.notifications, "update", cell.database, [service.host])
+    hosts.notify_scheduler(api, [service.host])
+    hosts.request_report(api, service.host)
 
 
 def delete(api: ApiContext, service: Service, cell: Cell) -> None:
@@ -236,6 +237,7 @@ def delete(api: ApiContext, service: Service, cell: Cell) -> None:
     if service.binary != COMPUTE:
         with cell.database.write() as connection:
             services.delete_service(connection, service)
+        resources.send_service(api.notifications, "delete", service)
         return
     _check_unused(api, cell, host)
     for aggregate in aggregates.list_for_host(api, host):
@@ -248,6 +250,7 @@ def delete(api: ApiContext, service: Service, cell: Cell) -> None:
         params = hosts.ForgetHost(host, tuple(providers))
         workflow = NewWorkflow(ids.new_uuid(), "forget_host", service.uuid, params, ctx.to_message())
         call = hold(connection, api, ctx, cell.uuid, workflow)
+    resources.send_service(api.notifications, "delete", service)
     try:
         with call.guard():
             hosts.purge_deleted_host(api, cell.uuid, host, providers)

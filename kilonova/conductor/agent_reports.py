@@ -17,8 +17,10 @@ from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostsChanged
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import ProgressReport, migration_progress
+from kilonova.bus.notifications import Notifications
 from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
-from kilonova.conductor import guest_power_events
+from kilonova.compute.notifications.resources import send_compute_services
+from kilonova.conductor import guest_power_events, host_notifications
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
@@ -76,7 +78,9 @@ class AgentReports:
         directory: hosts.AgentDirectory | None = None,
         *,
         resume_guests: bool = False,
+        notifications: Notifications | None = None,
     ) -> None:
+        self._notifications = notifications or Notifications(None)
         self._cell, self._api, self._cell_uuid, self._bus, self._new_hosts = cell, api, cell_uuid, bus, new_hosts
         self._on_heartbeat, self._directory, self._resume_guests = agent_seen, directory, resume_guests
         self._mapped: set[str] = set()  # hosts that are known to be mapped
@@ -102,7 +106,10 @@ class AgentReports:
         if self._on_heartbeat is not None:
             self._on_heartbeat(message.agent, message.epoch, message.in_hand)
         if message.silent is not None:
-            self._notify_scheduler(hosts.disable_unreachable(self._cell, message.agent, message.silent))
+            changed = hosts.disable_unreachable(self._cell, message.agent, message.silent)
+            self._notify_scheduler(changed)
+            host_notifications.send_unreachable(self._notifications, self._cell, set(changed) & set(message.silent))
+            send_compute_services(self._notifications, "update", self._cell, changed)
         unknown = message.first and not hosts.check_host_count(self._cell, message.agent, message.hosts)
         if not message.ask:
             return HeartbeatReply(unknown=unknown, time=clock.utcnow())
@@ -136,6 +143,7 @@ class AgentReports:
         """Store a new measurement of an agent's hosts. Hosts that the agent has not registered are left out."""
         nodes = [node for node in host_metrics.list_nodes(self._cell, agent) if node.host in metrics.values]
         host_metrics.store(self._cell, agent, {node.host: _to_metrics_column(metrics, node.host) for node in nodes})
+        host_notifications.send_metrics(self._notifications, nodes, metrics)
 
     def _handle_host_reports(self, _ctx: Context, message: HostReports) -> HeartbeatReply:
         if message.metrics is not None and not message.reports:
@@ -161,6 +169,7 @@ class AgentReports:
         if self._new_hosts.discover:
             self._map_hosts(names, set(result.new))
         self._notify_scheduler(names)
+        send_compute_services(self._notifications, "create", self._cell, result.new)
         return HeartbeatReply(disabled=result.disabled, refused=result.refused)
 
     def _map_hosts(self, names: list[str], new: set[str]) -> None:

@@ -6,6 +6,8 @@ import logging
 import threading
 from collections.abc import Mapping
 
+from kilonova.bus.notifications import Notifications
+from kilonova.compute.notifications.resources import send_service
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
 from kilonova.core.liveness import SERVICE_VERSION
@@ -28,8 +30,16 @@ class Heartbeat:
     A service that was deleted through the API is registered again at the next start.
     """
 
-    def __init__(self, cell: Database, host: str, binaries: Mapping[str, str], report_interval: float = 10) -> None:
+    def __init__(
+        self,
+        cell: Database,
+        host: str,
+        binaries: Mapping[str, str],
+        report_interval: float = 10,
+        notifications: Notifications | None = None,
+    ) -> None:
         self._cell, self._host, self._binaries, self._interval = cell, host, dict(binaries), report_interval
+        self._notifications = notifications or Notifications(None)
         self._rows: tuple[int, ...] = ()
         self._last_success = clock.utcnow()
         self._stopping = threading.Event()
@@ -37,7 +47,11 @@ class Heartbeat:
 
     def start(self) -> None:
         """Register the services and send heartbeats from a thread."""
+        known = {service.id for service in self._list_for_notifications()}
         self._rows = services.register_own(self._cell, self._host, self._binaries, SERVICE_VERSION)
+        for service in self._list_for_notifications():
+            if service.id in self._rows and service.id not in known:
+                send_service(self._notifications, "create", service)
         self._thread = threads.start("heartbeat", self._loop)
 
     def stop(self) -> None:
@@ -59,6 +73,12 @@ class Heartbeat:
             clock.set_outage((self._last_success, clock.utcnow()))
             raise
         self._last_success = clock.utcnow()
+
+    def _list_for_notifications(self) -> list[services.Service]:
+        if not self._notifications.is_enabled(versioned=True):
+            return []
+        with self._cell.read() as connection:
+            return services.list_services(connection, host=self._host)
 
     def _loop(self) -> None:
         while not self._stopping.wait(self._interval):

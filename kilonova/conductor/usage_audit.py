@@ -14,8 +14,8 @@ from typing import Final
 
 from kilonova.bus.notification_sender import Sender
 from kilonova.bus.notifications import Notifications
-from kilonova.compute.servers import notifications as of_servers
-from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext
+from kilonova.compute.notifications.server_events import NOTIFICATIONS, build_notification
+from kilonova.compute.notifications.server_snapshot import read_context
 from kilonova.core import clock, context, ids
 from kilonova.core.audit_period import AuditPeriod
 from kilonova.core.concurrency import threads
@@ -101,13 +101,14 @@ class UsageAuditor:
 
     def _send(self, sender: Sender, server: Server, period: tuple[datetime, datetime]) -> bool:
         """Send `instance.exists` for a server in the configured formats. Returns whether it was sent."""
-        details = NotificationContext(server, context.service_context(), period=period)
+        if not self._notifications.enabled:
+            return True
+        with self._cell.read() as connection:
+            details = read_context(self._notifications, connection, server, context.service_context(), period=period)
         try:
             for in_versions in (False, True):
                 if self._notifications.is_enabled(versioned=in_versions):
-                    sender.send(
-                        of_servers.build_notification(NOTIFICATIONS["exists"], details, in_versions=in_versions)
-                    )
+                    sender.send(build_notification(NOTIFICATIONS["exists"], details, in_versions=in_versions))
         except Exception as error:
             LOG.warning("instance.exists could not be sent for server %s: %s", server.uuid, error)
             return False

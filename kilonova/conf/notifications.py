@@ -11,6 +11,14 @@ OPTS = (
         choices=["both", "versioned", "unversioned"],
         help="Format of the notifications that are sent.",
     ),
+    cfg.StrOpt(
+        "notify_on_state_change",
+        choices=[None, "vm_state", "vm_and_task_state"],
+        deprecated_group="DEFAULT",
+        help="Send instance.update when a server changes; vm_state omits its former task_state. Unset sends none.",
+    ),
+    cfg.BoolOpt("bdms_in_notifications", default=False, help="List a server's volumes in versioned notifications."),
+    cfg.BoolOpt("include_share_mapping", default=False, help="List a server's shares in versioned notifications."),
     cfg.ListOpt(
         "versioned_notifications_topics",
         default=["versioned_notifications"],

@@ -22,7 +22,6 @@ HYPERVISOR: Final = "agent with a real hypervisor"
 
 _CONTROL: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
 _API, _PROXY, _LIBVIRT = ("api",), ("consoleproxy",), (LIBVIRT,)
-_NOTIFIERS: Final = ("api", "conductor")
 
 
 @dataclass(frozen=True)
@@ -244,9 +243,6 @@ WARNING: Final = (
         )
         for name in ("endpoint_id", "endpoint_region_name")
     ),
-    Unsupported("notifications.notify_on_state_change", _NOTIFIERS, "instance.update notifications are not sent"),
-    Unsupported("notifications.bdms_in_notifications", _NOTIFIERS, "notifications list no block devices"),
-    Unsupported("notifications.include_share_mapping", _NOTIFIERS, "notifications list no shares"),
     Unsupported("DEFAULT.publish_errors", PROCESSES, "errors are logged, but not sent as notifications"),
     *(
         Unsupported(f"{group}.enabled", PROCESSES, "[tracing] enabled and the OTEL_* variables configure tracing")

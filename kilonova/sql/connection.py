@@ -18,6 +18,10 @@ NODE_UNUSABLE: Final = frozenset((1047, 1290))
 _WITH_COLUMNS = (sa.Insert, sa.Update)  # the names of their parameters are names of columns
 
 
+ChangeListener = Callable[["Connection", Any, Any], None]
+"""A function that gets a row before and after a change, inside the transaction."""
+
+
 class Observer(Protocol):
     """A hook called around every statement and COMMIT. Tests use it to count statements or inject faults."""
 
@@ -90,9 +94,11 @@ class Connection:
     announced: uuids of objects, such as servers, with a task that ended in this transaction; passed to
         `Database.on_announced` after the commit.
     after_commit: callbacks to run once the transaction is committed and closed.
+    on_change: `Database.on_change`, in a write transaction.
     """
 
     __slots__ = (
+        "_first_callbacks",
         "_pooled",
         "_statements",
         "added",
@@ -102,6 +108,7 @@ class Connection:
         "driver",
         "info",
         "observer",
+        "on_change",
     )
 
     def __init__(self, pooled: Any, dialect: sa.Dialect, observer: Observer | None = None) -> None:
@@ -110,9 +117,16 @@ class Connection:
         self.driver: Any = pooled.driver_connection
         self.info: dict[Any, Any] = pooled.info
         self.after_commit: list[Callable[[], None]] = []
+        self._first_callbacks = 0
+        self.on_change: ChangeListener | None = None
         self.announced: list[str] = []
         self.added: dict[tuple[sa.Table, tuple[Any, ...]], int] = {}
         self._statements: StatementCache = get_statement_cache(dialect)
+
+    def call_first_after_commit(self, function: Callable[[], None]) -> None:
+        """Call a function after the commit, before the ordinary callbacks, which may start further work."""
+        self.after_commit.insert(self._first_callbacks, function)
+        self._first_callbacks += 1
 
     def announce(self, uuid: str) -> None:
         """Notify listeners, after the commit, that a task on the object with this uuid (such as a server) has ended.

@@ -21,7 +21,7 @@ from sqlalchemy.pool import QueuePool
 
 from kilonova.core import clock, json, regex
 from kilonova.sql import deadlocks, wal
-from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, Connection, Observer, connect
+from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, ChangeListener, Connection, Observer, connect
 from kilonova.sql.urls import create_engine, parse
 from kilonova.sql.watchdog import Watchdog, get_connect_timeouts
 from kilonova.sql.write_lock import LOCK_TIMEOUT, WriteLock
@@ -104,6 +104,8 @@ class Database:
         self.observer: Observer | None = None
         self.on_announced: Callable[[Sequence[str]], None] | None = None
         """Called after a commit, on the same thread, with the ids passed to `Connection.announce`."""
+        self.on_change: ChangeListener | None = None
+        """Called by the queries of watched tables. Without it they do not read the changed rows."""
         self._watch = None if self.dialect == "sqlite" else Watchdog(self.url)
         self._spare: list[Connection] = []
         self._max_spare = _MAX_SPARE if self.dialect == "sqlite" and not small else 0
@@ -168,6 +170,7 @@ class Database:
     @contextmanager
     def _transaction(self, lock: WriteLock | None) -> Iterator[Connection]:
         connection = connect(self._writer, self.observer)
+        connection.on_change = self.on_change
         try:
             if lock is not None:  # the other drivers begin transactions implicitly
                 lock.begin(connection.driver)

@@ -10,6 +10,7 @@ from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler.policy import make_policy
 from kilonova.cells import denormalized_tables
+from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.conf.http_server import build_server_url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth
@@ -48,6 +49,7 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiAp
     denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(load_compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
     auth, api = Auth(conf), shared.create_api_context()
+    watch_servers(api)
     shared.notifier.start()  # here, because other WSGI servers start no parts
     if not api.passwords:
         LOG.warning(

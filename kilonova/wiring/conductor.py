@@ -6,6 +6,8 @@ from typing import Any
 
 from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import API, CELL0
+from kilonova.cells.cell_urls import find_configured_cell
+from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
@@ -16,6 +18,7 @@ from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf.http_server import build_server_url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
+from kilonova.db.queries import cell_mappings
 from kilonova.db.schema_sync import require_cell
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
@@ -48,6 +51,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     shared = open_region(conf, of_cell=True)
     try:
         cell = find_own_cell(conf, shared.cells)
+        conductor_name = _build_name(conf, shared, instance)
         journals = [*(_list_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
         denormalized_table_checks.correct_at_start(denormalized_tables.list_api_tables(shared.cells))
         denormalized_table_checks.correct_at_start(
@@ -57,8 +61,8 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         shared.close()
         raise
     api = shared.create_api_context(journals)
+    watch_servers(api)
     notifier = shared.notifier
-    conductor_name = _build_name(conf, cell, instance)
     engine = Conductor(
         api,
         WORKFLOWS,
@@ -81,9 +85,10 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
             engine.on_heartbeat,
             shared.directory,
             resume_guests=api.settings.resume_guests_state_on_host_boot,
+            notifications=notifier,
         )
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
-        parts.append(Heartbeat(database, conductor_name, CONDUCTOR, conf.report_interval))
+        parts.append(Heartbeat(database, conductor_name, CONDUCTOR, conf.report_interval, notifier))
         if conf.instance_usage_audit:
             parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
         if conf.volume_usage_poll_interval > 0:
@@ -99,9 +104,10 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     return _create_process(conf, instance, parts, shared, process_meters)
 
 
-def _build_name(conf: Any, cell: str | None, instance: int) -> str:
+def _build_name(conf: Any, shared: RegionConnections, instance: int) -> str:
     """Return a conductor's unique name. Installers run one with cell0 in `[database]` on the host of a cell's."""
-    host = f"{conf.host}:cell0" if cell is None and conf.database.connection else conf.host
+    row = find_configured_cell(cell_mappings.list_all(shared.cells.api), conf.database.connection)
+    host = f"{conf.host}:cell0" if row is not None and row.uuid == CELL0 else conf.host
     return host if instance == 1 else f"{host}:{instance}"
 
 

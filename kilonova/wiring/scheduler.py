@@ -30,16 +30,18 @@ def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
         raise
     scheduler_name = conf.host if instance == 1 else f"{conf.host}:{instance}"
     external_services = ExternalServices(shared.clients.identity, shared.clients.network, shared.clients.placement)
-    scheduling = create_scheduler(conf, shared.cells, shared.clients.placement, external_services, scheduler_name)
+    scheduling = create_scheduler(
+        conf, shared.cells, shared.clients.placement, external_services, scheduler_name, shared.notifier
+    )
     serving = _RpcServer(shared.bus, "scheduler", scheduling.handlers)
     placement = shared.clients.placement
     parts: list[Any] = [
         Part(shared.bus.connect, shared.disconnect),
         Part(lambda: check_placement(placement), _do_nothing),
     ]
-    parts += [*scheduling.parts, serving]
+    parts += [shared.notifier, *scheduling.parts, serving]
     if first_cell is not None:
-        parts.append(Heartbeat(first_cell.database, scheduler_name, SCHEDULER, conf.report_interval))
+        parts.append(Heartbeat(first_cell.database, scheduler_name, SCHEDULER, conf.report_interval, shared.notifier))
     if (interval := conf.scheduler.discover_hosts_in_cells_interval) > 0:
         down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
         opener = database_urls.build_opener(conf)

@@ -1,4 +1,4 @@
-"""Assembly of the scheduler with its decision recorder and notifier, for standalone and all-in-one use."""
+"""Assembly of the scheduler with its decision recorder, for standalone and all-in-one use."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kilonova.bus import notifications
+from kilonova.bus.notifications import Notifications
 from kilonova.cells.cell_databases import Cells
 from kilonova.db.queries import build_requests
 from kilonova.scheduler import settings as scheduler_settings
@@ -32,7 +32,9 @@ class SchedulerCore:
     reload: Callable[[], None]
 
 
-def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str) -> SchedulerCore:
+def create_scheduler(
+    conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str, notifier: Notifications
+) -> SchedulerCore:
     """Assemble a scheduler.
 
     me: the scheduler's name, which is stored with each of its scheduling decisions.
@@ -40,7 +42,6 @@ def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalSe
     """
     retention = Retention.from_conf(conf)
     recorder = Recorder(cells.api, retention, me) if retention.number else None
-    notifier = notifications.from_conf(conf)
     scheduler = Scheduler(
         cells,
         placement,
@@ -64,4 +65,4 @@ def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalSe
         cells.refresh()
         scheduler.reload()
 
-    return SchedulerCore(handlers, (*((recorder,) if recorder is not None else ()), notifier), reload)
+    return SchedulerCore(handlers, () if recorder is None else (recorder,), reload)

@@ -2,102 +2,101 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
 from typing import Final
 
 from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import notifications as of_servers
-from kilonova.compute.servers.actions import CREATE, ROWS, find_by_workflow
-from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext, ServerNotification
-from kilonova.core import clock
+from kilonova.compute.notifications import server_changes
+from kilonova.compute.notifications.server_events import NOTIFICATIONS, ServerNotification
+from kilonova.compute.servers.actions import CREATE, ROWS, Action, find_by_workflow
 from kilonova.core.instance_names import format_instance_name
-from kilonova.core.server import ServerExtra
-from kilonova.db.queries import servers
+from kilonova.core.server import Server, ServerExtra
+from kilonova.db.queries import migrations, servers
 from kilonova.sql.connection import Connection
+from kilonova.workflows import failure_notifications
 from kilonova.workflows.engine.step import AnyRun, Failure
+from kilonova.workflows.moves.state import MoveState
 
 _ACTIONS: Final = {CREATE.name: CREATE, **ROWS}
-_EXISTS: Final = NOTIFICATIONS["exists"]
 
 
 class ActionNotifications:
     """Sender of the start, end and error notifications of server actions.
 
-    Its methods are called inside the transaction that stores a workflow's progress. They defer reading the server and
-    sending the notifications until that transaction has committed.
+    Its methods are called inside the transaction that stores a workflow's progress. They read the server there, and the
+    notifications are queued once that transaction has committed.
     """
 
     def __init__(self, api: ApiContext) -> None:
-        self._api = api
-        self._enabled = any(api.notifications.is_enabled(versioned=each) for each in (True, False))
+        self._api, self._enabled = api, api.notifications.enabled
 
     def send_start(self, connection: Connection, run: AnyRun) -> None:
-        """Send the start notifications when a workflow begins, or is retried on another host."""
+        """Send the start notification when a workflow begins, or is retried on another host."""
         if (row := self._find_notification(run)) is not None and not row.part_of:
-            for notification in (row, *_list_nested_notifications(run, row)):
-                connection.after_commit.append(self._build_sender(run, notification, "start", None))
+            self._send(connection, run, row, "start")
 
     def send(self, connection: Connection, run: AnyRun, names: Sequence[str]) -> None:
         """Send the notifications that a step or a workflow declares."""
         for name_and_phase in names if self._enabled else ():
             name, _, phase = name_and_phase.partition(".")
-            connection.after_commit.append(self._build_sender(run, NOTIFICATIONS[name], phase, None))
+            self._send(connection, run, NOTIFICATIONS[name], phase)
+
+    def send_error(self, connection: Connection, run: AnyRun, failure: Failure) -> None:
+        """Send the error notification, if the action has one, when a step fails and before anything is undone."""
+        row = self._find_notification(run)
+        if row is not None and not failure_notifications.is_before_host(failure):
+            row = NOTIFICATIONS[row.part_of or row.name]
+            if row.errors:
+                self._send(connection, run, row, "error", failure)
 
     def send_end(self, connection: Connection, run: AnyRun, failure: Failure | None) -> None:
-        """Send the end or error notifications of a workflow.
+        """Send the last notification of a workflow. failure: None if the workflow succeeded."""
+        if failure is not None:
+            if (action := self._find_action(run)) is not None:
+                failure_notifications.send_for_action(self._api, connection, run, action, failure)
+        elif (row := self._find_notification(run)) is not None:
+            self._send(connection, run, row, "end")
 
-        failure: None if the workflow succeeded.
-        """
-        row = self._find_notification(run)
-        if row is not None and row.part_of and failure is not None:
-            row = NOTIFICATIONS[row.part_of]
-        if row is not None and (failure is None or row.errors):
-            phase = "error" if failure else "end"
-            # first, because the commit may wake a workflow that follows this one and sends its own start
-            connection.after_commit[:0] = [
-                self._build_sender(run, notification, phase, failure)
-                for notification in (*_list_nested_notifications(run, row), row)
-            ]
-
-    def _find_notification(self, run: AnyRun) -> ServerNotification | None:
+    def _find_action(self, run: AnyRun) -> Action | None:
         if not self._enabled or run.database == API:
             return None
-        action = _ACTIONS.get(run.order.row) or find_by_workflow(run.name)
+        return _ACTIONS.get(run.order.row) or find_by_workflow(run.name)
+
+    def _find_notification(self, run: AnyRun) -> ServerNotification | None:
+        action = self._find_action(run)
         return None if action is None else NOTIFICATIONS.get(action.notification)
 
-    def _build_sender(
-        self, run: AnyRun, row: ServerNotification, phase: str, failure: Failure | None
-    ) -> Callable[[], None]:
-        database, _ = self._api.database(run.database)
-        uuid, ctx = run.subject, run.ctx
-
-        def extra() -> ServerExtra:
-            return servers.get_extras(database, [uuid]).get(uuid) or ServerExtra()
-
-        def tags() -> Sequence[str]:
-            return servers.get_tags(database, [uuid]).get(uuid, ())
-
-        def send() -> None:
-            server = servers.get(database, uuid, deleted=True)
-            if server is not None:
-                guest = format_instance_name(self._api.settings.instance_name_template, server)
-                host = server.host or run.order.host or self._api.settings.host
-                self._send(
-                    row, NotificationContext(server, ctx, phase, failure, run.params, extra, tags, guest, host=host)
-                )
-
-        return send
-
-    def _send(self, row: ServerNotification, context: NotificationContext) -> None:
-        if row.reports_usage and context.phase == "start":
-            self._send(_EXISTS, replace(context, phase=""))
-        if row is _EXISTS:
-            now = clock.utcnow()
-            context = replace(context, period=(self._api.settings.usage_audit_period.get_start(now), now))
-        of_servers.send(self._api.notifications, row, context)
+    def _send(
+        self, connection: Connection, run: AnyRun, row: ServerNotification, phase: str, failure: Failure | None = None
+    ) -> None:
+        api, uuid = self._api, run.subject
+        server = servers.read(connection, uuid, deleted=True)
+        if server is None or (row.needs_host and not run.order.host):
+            return
+        database = api.cells.database(run.database)
+        host = None if row.source == "api" else _find_host(connection, run, row, server)
+        fields = {
+            "params": run.params,
+            "extra": lambda: servers.get_extras(database, [uuid]).get(uuid) or ServerExtra(),
+            "guest": format_instance_name(api.settings.instance_name_template, server),
+        } | ({"host": host} if host else {"source": "api"})
+        if row.reports_usage and phase == "start":
+            server_changes.send(api, connection, "exists", server, run.ctx, **fields)
+        server_changes.send(api, connection, row.name, server, run.ctx, phase=phase, failure=failure, **fields)
 
 
-def _list_nested_notifications(run: AnyRun, row: ServerNotification) -> tuple[ServerNotification, ...]:
-    return (NOTIFICATIONS[row.within],) if row.within and run.order.host else ()
+def _find_host(connection: Connection, run: AnyRun, row: ServerNotification, server: Server) -> str | None:
+    """Return the host whose nova-compute would publish a notification; None if the server has none."""
+    if row.host == "source":
+        return run.order.host
+    if row.host == "previous" and (source := migrations.get_last_resize_source(connection, server.uuid)):
+        return source
+    if row.host == "destination" and isinstance(run.state, MoveState):
+        if destination := run.state.destination or run.params.destination:
+            return destination.host
+        if run.state.selections:
+            return run.state.selections[run.attempt - 1].host
+    if run.order.row == CREATE.name:  # the row has the host of a later attempt only after its claim
+        return str(run.params.selections[run.attempt - 1].host)
+    return server.host or run.order.host

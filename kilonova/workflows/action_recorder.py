@@ -19,6 +19,8 @@ _CONDUCTOR_EVENTS = frozenset((
     "conductor_migrate_server", "conductor_live_migrate_instance", "cold_migrate", "rebuild_server", "get_image_info",
     "schedule_instances", "api_attach_volume", "api_detach_volume", "api_snapshot_instance",
 ))  # fmt: skip
+_WITH_NEW_TASK = ("resize.start", "resize_finish.start")
+"""The notifications of steps that show the step's own task_state. The others are sent before it is set."""
 _NESTED_EVENT = "cold_migrate"  # the previous event ends with it, and has the same result
 
 
@@ -49,6 +51,8 @@ class ServerRecorder:
 
     def step_started(self, connection: Connection, run: AnyRun, step: AnyStep) -> None:
         """Set the step's task_state, open its action event, and send its notifications."""
+        if self._notifications is not None:
+            self._notifications.send(connection, run, [name for name in step.notifies if name not in _WITH_NEW_TASK])
         if run.database != API and step.task_state is not None:
             protected = (
                 (*DELETING, None) if run.name in TASK_STATE_WORKFLOWS else DELETING
@@ -61,12 +65,14 @@ class ServerRecorder:
                 self._close_events(connection, run, None)
             self._open_event(connection, run, step.event, step.event_host(run) if step.event_host else run.order.host)
         if self._notifications is not None:
-            self._notifications.send(connection, run, step.notifies)
+            self._notifications.send(connection, run, [name for name in step.notifies if name in _WITH_NEW_TASK])
 
     def step_finished(self, connection: Connection, run: AnyRun, step: AnyStep, error: Failure | None) -> None:
         """Close the action event if the step failed. After a success it stays open for the following steps."""
         if run.database != API and error is not None:
             self._close_events(connection, run, error)
+            if self._notifications is not None:
+                self._notifications.send_error(connection, run, error)
 
     def workflow_finished(
         self, connection: Connection, run: AnyRun, workflow: AnyWorkflow, error: Failure | None

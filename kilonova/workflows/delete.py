@@ -71,6 +71,7 @@ def delete() -> Workflow[NoParams, DeleteState]:
                 NOTHING,
                 why="The guest uses the resources that are released next. An agent that is down removes it later.",
                 tries=TRIES,
+                notifies=("shutdown.start",),
             ),
             Step(
                 "release",
@@ -78,6 +79,7 @@ def delete() -> Workflow[NoParams, DeleteState]:
                 NOTHING,
                 why="Ports, volumes, accelerators, the allocation and the host in the server group become available.",
                 tries=10,
+                notifies=("shutdown.end",),
             ),
             replace(DROP_ORIGINAL, at_once=lambda _api, run: None if run.state.resized else Done()),
         ),
@@ -165,8 +167,10 @@ def on_done(api: ApiContext, run: DeleteRun) -> Write:
         build_requests.queue_delete(connection, run.subject)
 
     def write(connection: Connection) -> None:
+        before = servers.read_before_change(connection, run.subject)
         block_devices.delete_for_server(connection, run.subject)
         servers.mark_deleted(connection, run.subject, clock.utcnow())
+        servers.report_change(connection, before)
 
     return write
 

@@ -11,6 +11,7 @@ import requests
 
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import all_in_one
+from tests.differential.notification_logs import NovaLogs, collect_from_kilonova
 from tests.http.compute.cloud import BASE, PASSWORD
 from tests.scenario.running_cloud import settings
 
@@ -23,6 +24,15 @@ metadata_proxy_shared_secret = {METADATA_SECRET}
 [api]
 metadata_cache_expiration = 0
 """
+NOTIFICATIONS_CONFIG = """
+[oslo_messaging_notifications]
+driver = log
+[notifications]
+notification_format = both
+notify_on_state_change = vm_and_task_state
+bdms_in_notifications = true
+include_share_mapping = true
+"""
 
 
 @dataclass(frozen=True)
@@ -32,12 +42,14 @@ class Cloud:
     send: a function (method, URL, headers, bytes or None) that returns the status, the headers and the body.
     endpoints: the URL of each service. `legacy` is the Compute API under /v2, and `root` its list of versions.
     poll_s: the time between two requests that wait for a state.
+    take_notifications: a function that returns the notifications since its last call, once no more are due.
     """
 
     send: Callable
     endpoints: dict[str, str]
     admin_password: str
     poll_s: float
+    take_notifications: Callable | None = None
 
 
 def _build_endpoints(root, **others):
@@ -49,8 +61,11 @@ def connect_to_nova():
     session = requests.Session()
     session.trust_env = False
     session.headers.clear()
+    state = Path(os.environ["KILONOVA_TEST_OPENSTACK"])
 
     def send(method, url, headers, body):
+        if url == "lab/faults":
+            return _change_fault(state / "fault.json", body)
         encoded = {name: value.encode() for name, value in headers.items()}
         response = session.request(
             method, url, headers=encoded, data=body, verify=os.environ["OS_CACERT"], allow_redirects=False, timeout=120
@@ -59,13 +74,25 @@ def connect_to_nova():
 
     endpoints = _build_endpoints(
         "http://controller:8774",
+        lab="lab",
         metadata="http://controller:8775",
         identity=os.environ["OS_AUTH_URL"],
         image="http://controller:9292/v2",
         network="http://controller:9696/v2.0",
         volume="http://controller:8776/v3",
     )
-    return Cloud(send, endpoints, os.environ["OS_PASSWORD"], poll_s=0.15)
+    return Cloud(
+        send, endpoints, os.environ["OS_PASSWORD"], poll_s=0.15, take_notifications=NovaLogs(state / "log").take
+    )
+
+
+def _change_fault(file, body):
+    """Write the body of a request to the lab API for Nova's fake driver. Without a body, remove it."""
+    if body is None:
+        file.unlink(missing_ok=True)
+        return 204, {}, b""
+    file.write_bytes(body)
+    return 201, {}, b""
 
 
 @contextmanager
@@ -80,6 +107,7 @@ def start_kilonova(directory: Path, cloud_databases=None, config=""):
             cloud = all_in_one(replace(chosen, private_cidr="10.0.0.0/16", public_cidr="172.24.4.0/24"))
         endpoints = _build_endpoints(
             f"{BASE}/compute",
+            lab=f"{BASE}/lab",
             metadata=f"{BASE}/metadata",
             identity=f"{BASE}/identity/v3",
             image=f"{BASE}/image/v2",
@@ -91,3 +119,10 @@ def start_kilonova(directory: Path, cloud_databases=None, config=""):
             yield Cloud(WsgiTransport(cloud.app).send, endpoints, PASSWORD, poll_s=0.003)
         finally:
             cloud.stop()
+
+
+@contextmanager
+def start_kilonova_with_notifications(directory: Path, cloud_databases=None, config=NOTIFICATIONS_CONFIG):
+    """Run Kilonova as `start_kilonova` does, with the notification options that Nova's cloud has."""
+    with collect_from_kilonova() as take, start_kilonova(directory, cloud_databases, config) as cloud:
+        yield replace(cloud, take_notifications=take)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from tests.differential.cases import Case, Request
+from tests.differential.notification_diff import align
 
 MISSING = "<missing>"
 
@@ -41,11 +42,23 @@ def _compare_values(path, nova, kilonova):
         yield ".".join(path), nova, kilonova
 
 
+def _compare_results(nova, kilonova):
+    if "versioned" not in nova:
+        yield from _compare_values((), nova, kilonova)
+        return
+    for form in ("versioned", "unversioned"):
+        for name, expected, actual in align(nova[form], kilonova[form]):
+            if expected and actual:
+                yield from _compare_values((form, name), expected, actual)
+            else:
+                yield f"{form}.{name}", "sent" if expected else MISSING, "sent" if actual else MISSING
+
+
 def compare(case, nova, kilonova):
     """Yield the differences in the results of a case. After a different status, the rest is not comparable."""
     for request, expected, actual in zip(case.requests, nova, kilonova, strict=True):
         if expected["status"] != actual["status"]:
             yield Difference(case, request, "status", expected["status"], actual["status"])
             return
-        for found in _compare_values((), expected, actual):
+        for found in _compare_results(expected, actual):
             yield Difference(case, request, *found)

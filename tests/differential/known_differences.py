@@ -197,5 +197,5 @@ KNOWN = (
 )
 
 
-def find_unlisted(differences):
-    return [found for found in differences if not any(known.matches(found) for known in KNOWN)]
+def find_unlisted(differences, listed=KNOWN):
+    return [found for found in differences if not any(known.matches(found) for known in listed)]

@@ -4,6 +4,8 @@ import json
 import re
 from urllib.parse import parse_qsl, urlencode
 
+from tests.differential.notification_diff import reduce_notifications
+
 CLIENT_PHRASES = (
     "Invalid input for field/attribute", "Invalid input for query parameters", "Policy doesn't allow", "Quota exceeded",
     "No valid host", "is locked", "while it is in vm_state", "while it is in task_state", "already exists",
@@ -14,7 +16,9 @@ _TRANSPORT_HEADERS = frozenset(("connection", "content-length", "date", "keep-al
 _BY_TYPE = frozenset((
     # generated
     "hostId", "private_key", "random_seed", "traceback", "details",
+    "module_name", "function_name", "exception", "exception_message", "checksum",
     # measured
+    "report_count",
     "hours", "uptime", "total_hours", "total_local_gb_usage", "total_memory_mb_usage", "total_vcpus_usage",
     # of the hypervisor
     "cpu_info", "hypervisor_type", "hypervisor_version", "host_ip", "dest_host", "output", "disk_available_least",
@@ -23,10 +27,10 @@ _BY_TYPE = frozenset((
 _UNORDERED = frozenset((
     "aggregates", "availabilityZoneInfo", "extensions", "flavor_access", "hosts", "hosts_not_run", "hypervisors",
     "interfaceAttachments",
-    "images", "members", "networks", "rules", "security_groups", "services", "tags",
+    "images", "members", "networks", "projects", "rules", "security_groups", "services", "tags",
 ))  # fmt: skip
 """Lists whose order Nova leaves to a database or another service."""
-_NUMBERED = frozenset(("id", "compute_id", "dest_compute_id"))
+_NUMBERED = frozenset(("id", "compute_id", "dest_compute_id", "instance_type_id"))
 _PATTERNS = tuple((re.compile(pattern), replacement) for pattern, replacement in (
     (r"https?://(controller:9292|127\.0\.0\.1:8774/image)/*", "<glance>/"),
     (r"https?://(controller:5000|127\.0\.0\.1:8774/identity)(/v3)?", "<keystone>"),
@@ -102,6 +106,8 @@ class _Normalizer:
         return self.text(text)
 
     def result(self, result):
+        if "notifications" in result:
+            return {"status": result["status"]} | self.value(reduce_notifications(result["notifications"]))
         headers = {
             name: self.text(value) for name, value in result["headers"].items() if name not in _TRANSPORT_HEADERS
         }

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.differential import recording
 from tests.differential.clouds import connect_to_nova
 from tests.differential.normalize import normalize
-from tests.differential.session import Session
+from tests.differential.session import NotificationSession, Session
 from tests.differential.suites import SUITES, get_cases
 
 RESPONSES = Path(__file__).parents[2] / "build" / "differential"
@@ -23,7 +23,8 @@ def read_responses(suite):
 
 
 def record_suite(suite, cases):
-    started, session = time.monotonic(), Session(connect_to_nova())
+    started = time.monotonic()
+    session = (NotificationSession if suite == "notifications" else Session)(connect_to_nova())
     with (RESPONSES / f"{suite}.jsonl").open("a", encoding="utf-8") as file:
         for case in cases:
             try:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.differential.compare import compare
 from tests.differential.normalize import normalize
-from tests.differential.session import Session
+from tests.differential.session import NotificationSession, Session
 
 FILE = Path(__file__).with_name("nova-34.json.xz")
 
@@ -24,7 +24,7 @@ def save(results):
 
 def replay(cloud, cases):
     """Run cases in a new project, and return the differences from the recording."""
-    session, recorded = Session(cloud), load()
+    session, recorded = (NotificationSession if cloud.take_notifications else Session)(cloud), load()
     try:
         return [found for case in cases for found in compare(case, recorded[case.key], normalize(session.run(case)))]
     finally:

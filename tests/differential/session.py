@@ -55,6 +55,9 @@ class Session:
         for name in case.needs:
             self[name]
         self._used_kinds.update(case.changes)
+        return self._run_requests(case)
+
+    def _run_requests(self, case):
         results, changed, failed = [], False, False
         for request in case.requests:
             response = self.send(request)
@@ -182,6 +185,21 @@ class Session:
             metadata = {"metadata": {"ram_weight_multiplier": multiplier, "build_failure_weight_multiplier": "0"}}
             for action in ({"add_host": {"host": host}}, {"set_metadata": metadata}):
                 self.ok("POST", f"/os-aggregates/{made}/action", action, user="admin")
+
+
+class NotificationSession(Session):
+    """A session whose results are the status and the notifications of each request."""
+
+    def _run_requests(self, case):
+        take, results = self.project.cloud.take_notifications, []
+        take()
+        for request in case.requests:
+            response = self.send(request)
+            self._read_state(case, request, response)  # waits for the end of the work
+            results.append({"status": response.status, "notifications": take()})
+        names = dict(self.names)
+        self.clean()
+        return {"names": names, "results": results}
 
 
 def _may_leave_traces(case, request, response):

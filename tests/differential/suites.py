@@ -3,7 +3,7 @@
 from functools import cache, partial
 
 from kilonova.api.compute.operations import OPS
-from tests.differential import other_examples, protocol_cases, scenario_cases, server_examples
+from tests.differential import notification_cases, other_examples, protocol_cases, scenario_cases, server_examples
 from tests.differential.operation_cases import derive, get_name
 
 OPERATIONS = {get_name(op): op for op in OPS if "{_" not in op.path}
@@ -28,7 +28,7 @@ def _derive_all(examples):
     return (case for example in examples for case in derive(OPERATIONS[example.operation], example))
 
 
-SUITES = {
+RESPONSE_SUITES = {
     "protocol": protocol_cases.build_protocol_cases,
     "metadata": protocol_cases.build_metadata_cases,
     "aliases-and-removed": scenario_cases.build_alias_and_removed_cases,
@@ -37,6 +37,7 @@ SUITES = {
     "sequences": scenario_cases.build_sequences,
     "workflows": scenario_cases.build_workflows,
 }
+SUITES = RESPONSE_SUITES | {"notifications": notification_cases.build_notification_cases}
 
 
 UNRECORDABLE = "device_name of length 255"

@@ -9,6 +9,7 @@ from kilonova.api.compute import removed_operations, volumes_boot
 from tests.differential import recording
 from tests.differential.clouds import start_kilonova
 from tests.differential.known_differences import KNOWN, find_unlisted
+from tests.differential.known_notification_differences import KNOWN_IN_NOTIFICATIONS
 from tests.differential.operation_cases import get_body_schema, get_name
 from tests.differential.suites import EXAMPLES, OPERATIONS, SUITES, get_cases
 from tests.differential.variants import get_alternatives
@@ -53,7 +54,7 @@ def test_the_page_has_the_listed_differences_and_the_size_of_the_recording():
     rows = [
         line.split("|")[1].strip() for line in text.partition("\n## Differences")[2].splitlines() if line[:2] == "| "
     ]
-    assert set(rows) - {"Case"} == {known.title for known in KNOWN}
+    assert set(rows) - {"Case"} == {known.title for known in (*KNOWN, *KNOWN_IN_NOTIFICATIONS)}
     assert f"{len(results):,} cases with {sum(map(len, results.values())):,} requests" in text
 
 

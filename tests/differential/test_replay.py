@@ -6,7 +6,7 @@ from tests.databases import KINDS
 from tests.differential.clouds import start_kilonova
 from tests.differential.known_differences import KNOWN, find_unlisted
 from tests.differential.recording import replay
-from tests.differential.suites import SUITES, get_cases
+from tests.differential.suites import RESPONSE_SUITES, get_cases
 
 pytestmark = pytest.mark.integration
 
@@ -30,12 +30,12 @@ def replay_suite(cloud_databases, tmp_path_factory):
         yield get_differences
 
 
-@pytest.mark.parametrize("suite", SUITES)
+@pytest.mark.parametrize("suite", RESPONSE_SUITES)
 def test_no_difference_is_unlisted(replay_suite, suite):
     unlisted = find_unlisted(replay_suite(suite))
     assert not unlisted, f"{len(unlisted)} unlisted differences:\n" + "\n".join(map(str, unlisted[:40]))
 
 
 def test_each_listed_difference_still_occurs(replay_suite):
-    differences = [found for suite in SUITES for found in replay_suite(suite)]
+    differences = [found for suite in RESPONSE_SUITES for found in replay_suite(suite)]
     assert [known for known in KNOWN if not any(map(known.matches, differences))] == []

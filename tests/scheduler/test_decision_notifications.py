@@ -10,12 +10,13 @@ from msgspec.structs import replace
 from kilonova.bus.calls import SelectDestinations
 from kilonova.bus.notification_sender import Notification
 from kilonova.bus.notifications import Notifications
+from kilonova.bus.request_spec_payloads import build_unversioned_payload, build_versioned_payload
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageSpec, RequestSpec
-from kilonova.scheduler.notifications import DecisionNotifications, build_unversioned_payload, build_versioned_payload
+from kilonova.scheduler.notifications import DecisionNotifications
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, build_request_spec

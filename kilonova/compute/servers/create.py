@@ -18,6 +18,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.flavors import get_for_boot as flavor_for_boot
 from kilonova.compute.keypairs import get_for_boot as key_for_boot
+from kilonova.compute.notifications import resources
 from kilonova.compute.servers import (
     block_device_volumes,
     boot_devices,
@@ -361,6 +362,8 @@ def _store(
             call = crash_safe_call.hold(connection, api, ctx, API, row)
         else:
             journal.insert(connection, tables, row)
+    if spec.group is not None:
+        resources.prepare_group(api, "add_member", spec.group.uuid)()
     if calls_cinder:
         boot_volumes.prepare(call, build_requests, creates=token is None)
     else:

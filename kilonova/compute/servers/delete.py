@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.notifications import server_changes
 from kilonova.compute.servers import actions, boot_volumes
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find, require_cell
@@ -58,6 +59,7 @@ def _cancel_build(api: ApiContext, ctx: Context, server: Server, devices: Iterab
             return False
         build_requests.delete_unscheduled(connection, server.uuid)
         boot_volumes.release_volumes_later(connection, api, ctx, server, devices, deleted=True)
+    server_changes.send_cancelled_build(api, ctx, server)
     return True
 
 

@@ -6,7 +6,8 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.servers import actions, notifications
+from kilonova.compute.notifications import server_changes
+from kilonova.compute.servers import actions
 from kilonova.compute.servers.action_start import cancel_workflows
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
 from kilonova.core import states
@@ -86,5 +87,4 @@ def _update_lock(
         records.record_finished(connection, server.uuid, action, ctx)
         records.open_event(connection, server.uuid, action, ctx.request_id, row.event, host)
         records.close_events(connection, server.uuid, action, ctx.request_id, traceback=None, details=None)
-    notification_context = notifications.NotificationContext(msgspec.structs.replace(server, **values), ctx, host=host)
-    notifications.send(api.notifications, notifications.NOTIFICATIONS[row.notification], notification_context)
+        server_changes.send(api, connection, row.notification, msgspec.structs.replace(server, **values), ctx)

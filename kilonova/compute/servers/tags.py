@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.notifications import server_changes
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
+from kilonova.core.server import Server
 from kilonova.db.queries import servers
+from kilonova.sql.connection import Connection
 
 MAX_TAGS = 50
 
@@ -44,7 +47,7 @@ def set_tags(api: ApiContext, ctx: Context, found: FoundServer, tags: list[str])
     actions.check(api, actions.ROWS["tags"], server, ctx)
     with api.cells.database(cell).write() as connection:
         servers.read_tags_for_update(connection, server.uuid)
-        servers.replace_tags(connection, server.uuid, tags)
+        _replace(api, connection, server, tags)
     return sorted(set(tags))
 
 
@@ -59,7 +62,7 @@ def add_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> bool
         if len(current_tags) >= MAX_TAGS:
             raise TooManyTags(limit=MAX_TAGS)
         if tag not in current_tags:
-            servers.replace_tags(connection, server.uuid, [*current_tags, tag])
+            _replace(api, connection, server, [*current_tags, tag])
     return tag not in current_tags
 
 
@@ -71,4 +74,9 @@ def remove_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> N
         current_tags = servers.read_tags_for_update(connection, server.uuid)
         if tag not in current_tags:
             raise TagNotFound(server=server.uuid, tag=tag)
-        servers.replace_tags(connection, server.uuid, [other for other in current_tags if other != tag])
+        _replace(api, connection, server, [other for other in current_tags if other != tag])
+
+
+def _replace(api: ApiContext, connection: Connection, server: Server, tags: list[str]) -> None:
+    servers.replace_tags(connection, server.uuid, tags)
+    server_changes.send_update(api, connection, server, server, source="api")

@@ -54,14 +54,15 @@ class BackgroundQueue(Generic[T]):
         self._warned_at, self._unreported = float("-inf"), 0
         self.dropped = self.done = 0
 
-    def add(self, item: T) -> None:
-        """Queue an item, or drop it when the queue is full. Does not block or raise."""
+    def add(self, item: T) -> bool:
+        """Queue an item, or drop it and return False when the queue is full. Does not block or raise."""
         with self._changed:
             if len(self._queue) < self._max_queued and not self._stopping:
                 self._queue.append(item)
                 self._changed.notify()
-                return
+                return True
             self._drop(1)
+            return False
 
     def start(self) -> None:
         """Start the background thread that processes the queued items."""

@@ -77,6 +77,7 @@ _LIVE = _COLUMNS.where(
 
 _OF_SERVER = _COLUMNS.where(_M.instance_uuid == sa.bindparam("b_server"))
 _UNCONFIRMED = _OF_SERVER.where(_M.status.in_(UNCONFIRMED))
+_CONFIRMABLE = _OF_SERVER.where(_M.status.in_(("confirmed", *UNCONFIRMED)))
 _WITH_REMAINS = _OF_SERVER.where(_M.status.in_(("done", *UNCONFIRMED)))
 _UNFINISHED = _COLUMNS.where(_M.status.in_(("done", *UNDER_WAY))).order_by(_M.id)
 _EVACUATED = (
@@ -113,6 +114,12 @@ def find_unconfirmed(connection: Connection, server: str) -> Migration | None:
     """Return the resize or cold migration of a server that is neither confirmed nor reverted yet."""
     row = connection.execute(_UNCONFIRMED, {"b_server": server}).first()
     return None if row is None else Migration(*row)
+
+
+def get_last_resize_source(connection: Connection, server: str) -> str | None:
+    """Return the source host of a server's latest resize or cold migration that is or can be confirmed."""
+    rows = connection.execute(_CONFIRMABLE, {"b_server": server}).all()
+    return max(rows, key=lambda row: row.id).source_compute if rows else None
 
 
 def list_hosts_to_clean(connection: Connection, server: str) -> list[str]:

@@ -26,6 +26,7 @@ COLUMNS = tuple(instances.c[name] for name in FIELDS)
 _BY_UUID = sa.select(*COLUMNS).where(sa.and_(I.uuid == sa.bindparam("b_uuid"), I.deleted == sa.false()))
 _BY_UUID_DELETED = sa.select(*COLUMNS).where(I.uuid == sa.bindparam("b_uuid"))
 _LOCK = sa.select(I.task_state).where(I.uuid == sa.bindparam("b_uuid")).with_for_update()
+_BY_UUID_LOCKED = _BY_UUID_DELETED.with_for_update()
 _BY_UUIDS = sa.select(*COLUMNS).where(I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 _ON_HOST = sa.select(*COLUMNS).where(sa.and_(I.host == sa.bindparam("b_host"), I.deleted == sa.false()))
 _EXTRA = sa.select(instance_extra).where(instance_extra.c.instance_uuid.in_(sa.bindparam("b_uuids", expanding=True)))
@@ -181,6 +182,7 @@ def update(
         parameters["b_host"] = host
     if version is not None:
         parameters["b_version"] = version
+    before = read_before_change(connection, uuid)
     if connection.execute(statement, parameters).rowcount != 1:
         if tasks is None:
             _check_not_frozen(connection, uuid)
@@ -190,7 +192,20 @@ def update(
     if "network_info" in values:
         server_addresses.remove(connection, uuid)
         server_addresses.add(connection, uuid, values["network_info"])
+    report_change(connection, before)
     return True
+
+
+def read_before_change(connection: Connection, uuid: str) -> Server | None:
+    """Lock and return a server for `report_change`. Returns None, without a query, if no one listens to changes."""
+    row = connection.on_change and connection.execute(_BY_UUID_LOCKED, {"b_uuid": uuid}).first()
+    return from_row(row) if row else None
+
+
+def report_change(connection: Connection, before: Server | None) -> None:
+    """Pass a server's former and present row to the connection's listener. before: from `read_before_change`."""
+    if before is not None and connection.on_change is not None:
+        connection.on_change(connection, before, read(connection, before.uuid, deleted=True))
 
 
 def get_extras(database: Database, uuids: Sequence[str]) -> dict[str, ServerExtra]:
@@ -311,6 +326,11 @@ def _check_not_frozen(connection: Connection, uuid: str) -> None:
 def read_tags_for_update(connection: Connection, uuid: str) -> list[str]:
     """Lock a server until the transaction ends, and read its tags. Raises ChangingCell."""
     _check_not_frozen(connection, uuid)
+    return read_tags(connection, uuid)
+
+
+def read_tags(connection: Connection, uuid: str) -> list[str]:
+    """Return a server's sorted tags."""
     return [row.tag for row in connection.execute(_TAGS, {"b_uuids": [uuid]})]
 
 

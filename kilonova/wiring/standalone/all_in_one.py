@@ -25,6 +25,7 @@ from kilonova.compute import crash_safe_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.initial_data import bootstrap_cells, bootstrap_flavors
+from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
@@ -212,6 +213,7 @@ def _create_api_context(
         passwords=passwords,
         notifications=notifications.from_conf(conf),
     )
+    watch_servers(api)
     return api, cell1, directory
 
 
@@ -263,7 +265,7 @@ def _create_control_plane(
     """
     cells, bus = api.cells, api.bus
     external_services = ExternalServices(api.identity, api.network, api.placement)
-    scheduling = create_scheduler(conf, cells, api.placement, external_services, conf.host)
+    scheduling = create_scheduler(conf, cells, api.placement, external_services, conf.host, api.notifications)
     notifier = api.notifications
     reports = AgentReports(
         cells.database(cell1),
@@ -274,6 +276,7 @@ def _create_control_plane(
         conductor.on_heartbeat,
         directory,
         resume_guests=api.settings.resume_guests_state_on_host_boot,
+        notifications=notifier,
     )
     drives = config_drive.build_handlers(api, metadata_settings.from_conf(conf))
     poll_interval = conf.volume_usage_poll_interval
@@ -281,7 +284,7 @@ def _create_control_plane(
     handlers = reports.handlers() | drives | reconcilers.handlers()
     return [
         notifier,
-        Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval),
+        Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval, notifier),
         *scheduling.parts,
         Part(lambda: bus.serve("scheduler", scheduling.handlers), bus.close),
         Part(lambda: crash_safe_call.release_all(api), lambda: None),  # no other process serves requests

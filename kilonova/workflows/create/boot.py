@@ -25,6 +25,7 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.bus.calls import SelectDestinations, select_destinations
+from kilonova.bus.notification_payloads import ErrorFault
 from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import CELL0
 from kilonova.clients.placement import ConsumerConflict
@@ -32,6 +33,7 @@ from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.notifications import server_changes
 from kilonova.compute.servers import block_device_volumes, boot_volumes
 from kilonova.compute.servers.actions import CREATE
 from kilonova.compute.servers.create import BootParams
@@ -45,6 +47,7 @@ from kilonova.db.queries import actions, block_devices, journal, servers
 from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
+from kilonova.workflows import failure_notifications
 from kilonova.workflows.create.build_parameters import Build
 from kilonova.workflows.engine.step import NOTHING, Done, Outcome, Run, Step, Workflow, declare
 from kilonova.workflows.steps import late_heartbeats
@@ -139,7 +142,7 @@ def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
             return wait
         LOG.error("Failed to schedule instances %s: %s", ", ".join(unplaced), error.text)
         details = str(error.details.get("explanation", ""))
-        return Done(BootState(placed, fault={"code": 500, "text": error.text, "details": details}))
+        return Done(BootState(placed, fault={"code": 500, "error": error.code, "text": error.text, "details": details}))
     except ConsumerConflict as error:
         raise DuplicateClaim(reason=error.text) from error
     LOG.debug("Took %.2f seconds to select hosts for %d instances", clock.monotonic() - started_at, len(unplaced))
@@ -237,7 +240,7 @@ def _insert_servers(
             if servers.read(connection, uuid, deleted=True) is not None:
                 continue
             if uuid not in selections:
-                _insert_failed(connection, run.ctx, request, fault or {}, api.settings.host)
+                _insert_failed(api, connection, run.ctx, request, fault or {})
                 continue
             first = selections[uuid][0]
             server = msgspec.structs.replace(
@@ -251,6 +254,7 @@ def _insert_servers(
             )
             servers.insert(connection, server, request.extra, request.tags)
             block_devices.insert(connection, uuid, request.devices)
+            server_changes.send_update(api, connection, server, server, source="conductor")
             actions.start(connection, uuid, "create", run.ctx)
             volumes = bool(block_device_volumes.select_volume_devices(request.devices))
             row = _create_build_workflow(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
@@ -313,15 +317,15 @@ def _get_sealed_password(api: ApiContext, run: BootRun) -> str | None:
 
 
 def _insert_failed(
-    connection: Connection, ctx: Context, request: request_queries.BuildRequest, fault: dict[str, Any], conductor: str
+    api: ApiContext, connection: Connection, ctx: Context, request: request_queries.BuildRequest, fault: dict[str, Any]
 ) -> None:
-    """Insert a server without a host, in ERROR, with a fault and a failed action. conductor: this process's host."""
+    """Insert a server without a host, in ERROR, with a fault and a failed action."""
     server = msgspec.structs.replace(request.server, vm_state=states.ERROR, task_state=None)
     servers.insert(connection, server, request.extra, request.tags)
     block_devices.insert(connection, server.uuid, request.devices)
     actions.start(connection, server.uuid, "create", ctx)
     event = "conductor_schedule_and_build_instances"
-    actions.open_event(connection, server.uuid, "create", ctx.request_id, event, conductor)
+    actions.open_event(connection, server.uuid, "create", ctx.request_id, event, api.settings.host)
     text, details = str(fault.get("text", "")), str(fault.get("details", ""))
     action = actions.close_events(
         connection,
@@ -333,7 +337,11 @@ def _insert_failed(
     )
     if action is not None:
         actions.close(connection, action, failed=True)
-    servers.add_fault(connection, server.uuid, int(fault.get("code", 500)), text, details, None)
+    status = int(fault.get("code", 500))
+    servers.add_fault(connection, server.uuid, status, text, details, None)
+    server_changes.send_update(api, connection, request.server, server)
+    reason = ErrorFault("schedule", str(fault.get("error", "build_failed")), text, status, details)
+    failure_notifications.send_task_error(api, connection, ctx, "build_instances", server, reason)
 
 
 def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[Selection, ...]]) -> set[str]:
@@ -403,7 +411,7 @@ def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
 
     Servers that are already mapped to a cell continue to build.
     """
-    fault = {"code": 500, "text": failure.text}
+    fault = {"code": 500, "error": failure.code, "text": failure.text}
     uuids = run.params.servers
     LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
     pending = request_queries.get_many(api.cells.api, uuids)

@@ -69,8 +69,8 @@ up_nova_compute() { # up_nova_compute HOST: Nova keeps the node's UUID in state_
     mkdir -p "$STATE/state/$1"
     printf '%s\n' '[DEFAULT]' "host = $1" "state_path = $STATE/state/$1" \
         '[oslo_concurrency]' "lock_path = $STATE/state/$1" >"$ETC/$1.conf"
-    start "$1" controller env "SNAPSHOT_FILE=$STATE/snapshot.qcow2" "$NOVA_VENV/bin/python" "$DRIVERS/run_compute.py" \
-        --config-file "$ETC/nova.conf" --config-file "$ETC/$1.conf"
+    start "$1" controller env "SNAPSHOT_FILE=$STATE/snapshot.qcow2" "FAULT_FILE=$STATE/fault.json" \
+        "$NOVA_VENV/bin/python" "$DRIVERS/run_compute.py" --config-file "$ETC/nova.conf" --config-file "$ETC/$1.conf"
 }
 
 up_nova() {

@@ -1,7 +1,11 @@
-"""Nova's fake driver with the size of Kilonova's simulated hosts, power states, and snapshots that reach Glance."""
+"""Nova's fake driver with the size of Kilonova's simulated hosts, power states, snapshots, and faults."""
 
+import functools
+import json
 import os
+from pathlib import Path
 
+from nova import exception
 from nova.compute import power_state, task_states
 from nova.image import glance
 from nova.virt import fake, node
@@ -31,6 +35,9 @@ class Driver(fake.FakeDriver):
         fields = {"disk_format": "qcow2", "container_format": "bare"}
         with open(os.environ["SNAPSHOT_FILE"], "rb") as data:
             glance.API().update(context, image_id, fields, data, purge_props=False)
+
+    def cache_image(self, context, image_id):
+        return True
 
     # The power states are those that libvirt's guests have.
 
@@ -68,3 +75,32 @@ class Driver(fake.FakeDriver):
     def _set_state(self, instance, state):
         self.get_info(instance)  # raises InstanceNotFound
         self.instances[instance.uuid].state = state
+
+
+FAILING_METHODS = {
+    "spawn": ("spawn",), "rebuild": ("spawn",), "destroy": ("destroy",), "power": ("power_off", "power_on"),
+    "reboot": ("reboot",), "rescue": ("rescue",), "snapshot": ("snapshot",), "pack": ("migrate_disk_and_power_off",),
+    "migrate": ("live_migration",), "disk": ("attach_volume",), "interface": ("attach_interface",),
+}  # fmt: skip
+"""The methods that fail while FAULT_FILE has a `driver-error` of Kilonova's lab API, by its `call`."""
+
+
+def _with_faults(method):
+    @functools.wraps(method)
+    def call(*arguments, **options):
+        file = Path(os.environ["FAULT_FILE"])
+        fault = json.loads(file.read_text())["fault"] if file.exists() else None
+        if fault and method.__name__ in FAILING_METHODS[fault["call"]]:
+            if fault["call"] == "migrate":  # a driver reports this failure through a callback
+                _, context, instance, destination, _, recover, _, data = arguments
+                return recover(context, instance, destination, data)
+            if (fault["call"], fault["outcome"]) == ("spawn", "aborted"):
+                raise exception.InvalidDiskInfo(reason="injected")  # after which no other host is tried
+            raise exception.InternalError("injected")
+        return method(*arguments, **options)
+
+    return call
+
+
+for _name in {name for names in FAILING_METHODS.values() for name in names}:
+    setattr(Driver, _name, _with_faults(getattr(Driver, _name)))

@@ -10,8 +10,9 @@ import msgspec
 import pytest
 
 from kilonova.bus.notification_sender import Notification
+from kilonova.compute.notifications.server_events import NOTIFICATIONS, build_notification
+from kilonova.compute.notifications.server_snapshot import NotificationContext
 from kilonova.compute.servers.actions import ACTIONS, CREATE
-from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext, build_notification
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import FlavorSpec
@@ -69,7 +70,7 @@ def notification(name: str, phase: str = "end", *, in_versions: bool = True, **v
         ("power_off", {}, "InstanceActionPayload 1.9", {"fault"}),
         (
             "create",
-            {"extra": lambda: ServerExtra(keypairs=[KEY]), "tags": lambda: ["t"], "guest": "instance-1"},
+            {"extra": lambda: ServerExtra(keypairs=[KEY]), "tags": ["t"], "guest": "instance-1"},
             "InstanceCreatePayload 1.13",
             {"fault", "keypairs", "tags", "trusted_image_certificates", "instance_name"},
         ),
@@ -119,11 +120,11 @@ def test_the_older_payload_has_novas_fields() -> None:
     assert set(found.payload) == UNVERSIONED
     shown = {name: found.payload[name] for name in ("created_at", "launched_at", "deleted_at", "disk_gb", "image_meta")}
     assert shown == {
-        "created_at": "2026-01-02 03:04:05.678900+00:00",
+        "created_at": "2026-01-02 03:04:05+00:00",
         "launched_at": "2026-01-02T03:04:05.678900",
         "deleted_at": "",
         "disk_gb": 3,
-        "image_meta": {"min_ram": "0"},
+        "image_meta": {"min_ram": "0", "min_disk": "1"},
     }
 
 
@@ -145,7 +146,7 @@ def test_a_failure_is_an_error_with_its_reason() -> None:
 
 
 def test_each_notification_of_an_action_is_declared() -> None:
-    within = {row.within for row in NOTIFICATIONS.values()}
+    within = {"update"}
     within |= {name.partition(".")[0] for one in WORKFLOWS for step in flatten(one).steps for name in step.notifies}
     within |= {f"live_migration_{end}" for end in ("abort", "force_complete", "rollback", "rollback_dest")}
     assert ({row.notification for row in (CREATE, *ACTIONS)} | within) - {""} == NOTIFICATIONS.keys()
