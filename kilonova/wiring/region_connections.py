@@ -17,7 +17,7 @@ from kilonova.bus.interface import BrokerUnavailable, Bus
 from kilonova.bus.transport_url import parse_location
 from kilonova.cells.bus_routing import CellBuses
 from kilonova.cells.cell_databases import API, CELL0, Cells, wrap_local_cell
-from kilonova.cells.cell_urls import find_configured_cell
+from kilonova.cells.cell_urls import find_cell_of_broker, find_configured_cell
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
@@ -262,16 +262,19 @@ class _TransportUrls:
 
 
 def find_own_cell(conf: Any, cells: Cells) -> str | None:
-    """Return the UUID of the cell whose database `[database]` names; None if it is not set, or names cell0.
+    """Return the UUID of the cell whose database `[database]` names, or None if the option is not set.
+
+    If it names cell0, return the cell that shares this process's broker, if any: its agents report to this process too.
 
     Raises CellNotMapped, or the schema errors of `open_region` if the cell's schema does not match this release.
     """
     if not conf.database.connection:
         return None
-    row = find_configured_cell(cell_mappings.list_all(cells.api), conf.database.connection)
+    rows = cell_mappings.list_all(cells.api)
+    row = find_configured_cell(rows, conf.database.connection)
     if row is None:
         raise CellNotMapped(url=mask_password(parse(conf.database.connection)))
-    if row.uuid == CELL0:
+    if row.uuid == CELL0 and (row := find_cell_of_broker(rows, conf.transport_url)) is None:
         return None
     require_cell(cells.database(row.uuid))
     return str(row.uuid)
