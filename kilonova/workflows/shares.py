@@ -43,7 +43,7 @@ def attach_share() -> Workflow[ShareParams, NoState]:
             Step(
                 "grant",
                 agent_commands.retry_while_unreachable(grant, lambda run: run.order.host),
-                revoke,
+                undo_grant,
                 why="The host can mount the share at the next start of the server.",
                 tries=TRIES,
             ),
@@ -135,6 +135,14 @@ def revoke(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
         return share_access.wait(api, run, share, "not deleted yet")
     uuid = share.uuid
     return Done(write=lambda connection: rows.set_access(connection, uuid, None))
+
+
+def undo_grant(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
+    """Revoke the access after a failed attachment. If Manila fails at that too, the rule stays until the detachment."""
+    try:
+        return revoke(api, run)
+    except share_access.AccessRefused:
+        return Done()
 
 
 def _set_status(connection: Connection, run: ShareRun, before: str, status: str) -> None:

@@ -87,6 +87,19 @@ def act(cloud: Cloud, server: str, action: str) -> tuple[str, list[str]]:
     return after.vm_state, statuses
 
 
+def test_a_broken_back_end_fails_an_attachment_promptly_and_the_detachment_cleans_up(cloud: Cloud, server: str) -> None:
+    cloud.manila.shares.append(share())
+    cloud.manila.broken, data, begun = True, cloud.manila.shares[1]["id"], cloud.clock.seconds
+    attach_share(cloud, server, data)
+    cloud.run()
+    assert found(cloud, server)[1] == ["inactive", "error"]
+    assert cloud.clock.seconds - begun < 2 * cloud.settings.share_apply_policy_timeout
+    cloud.manila.broken = False
+    detach_share(cloud, server, data)
+    cloud.run()
+    assert (found(cloud, server)[1], cloud.manila.hosts(data)) == (["inactive"], [])
+
+
 def test_a_start_waits_until_a_deleted_rule_is_active_again(cloud: Cloud, server: str) -> None:
     before = rule_states(cloud)
     cloud.manila.rules, cloud.manila.stuck = {}, True
