@@ -24,7 +24,7 @@ from kombu.exceptions import KombuError
 from oslo_config import cfg
 
 from kilonova.bus import codec, queue_manager, transient_queues
-from kilonova.bus.dispatcher import check_handlers, handle_message
+from kilonova.bus.dispatcher import check_handlers, handle_message, start_rpc_span
 from kilonova.bus.interface import BrokerUnavailable, BrokerUnreachable, Handler, NoConsumer, RpcTimeout
 from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.conf.load import ConfigError
@@ -209,7 +209,7 @@ class AmqpBus:
             raise TypeError(f"{row.name} is cast, not called")
         if in_transaction():
             raise RuntimeError(f"call {row.name} inside a write transaction")
-        data = codec.encode_request(row, request, ctx or current()).decode()
+        ctx = ctx or current()
         short, seconds = self._timeouts["short"], self._timeouts[row.timeout]
         # The server of a long call sends heartbeats, and the caller stops waiting without them: the process that took
         # the message may have died.
@@ -220,9 +220,11 @@ class AmqpBus:
             retry=self._retries,
             call_monitor_timeout=min(short, _CALL_MONITOR_TIMEOUT) if seconds > short else None,
         )
-        with _translate_errors(row, to):
-            reply: str = client.call({}, _METHOD, message=data)
-        return cast(Rep, codec.decode_reply(row, reply.encode()))
+        with start_rpc_span(row, ctx, "CLIENT"):
+            data = codec.encode_request(row, request, ctx).decode()
+            with _translate_errors(row, to):
+                reply: str = client.call({}, _METHOD, message=data)
+            return cast(Rep, codec.decode_reply(row, reply.encode()))
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
         """Send an RPC cast, and return once the broker has accepted it.
@@ -232,8 +234,9 @@ class AmqpBus:
         """
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
-        data = codec.encode_request(row, request, ctx or current()).decode()
-        with _translate_errors(row, to):
+        ctx = ctx or current()
+        with start_rpc_span(row, ctx, "PRODUCER"), _translate_errors(row, to):
+            data = codec.encode_request(row, request, ctx).decode()
             client = self._client.prepare(topic=row.topic, server=to or None, retry=self._retries)
             client.cast({}, _METHOD, message=data)
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from typing import Any
 
 from kilonova.bus import codec
 from kilonova.bus.calls import CALLS
 from kilonova.bus.interface import Handler, NoConsumer
-from kilonova.core import log
-from kilonova.core.context import from_message, preserved, service_context
+from kilonova.bus.rpc_method import Call
+from kilonova.core import log, tracing
+from kilonova.core.context import Context, from_message, preserved, service_context
 from kilonova.core.errors import KilonovaError
 from kilonova.sql.transient_errors import to_try_again
 
@@ -22,6 +24,14 @@ def check_handlers(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Han
         if name not in CALLS or CALLS[name].topic != topic:
             raise ValueError(f"{name} is no row of topic {topic}")
     return dict(handlers)
+
+
+def start_rpc_span(row: Call[Any, Any], ctx: Context | None, kind: tracing.Kind) -> tracing.Span:
+    """Start the span of sending or handling a message, if its request is traced."""
+    if ctx is None or not tracing.is_enabled():
+        return tracing.NO_SPAN
+    attributes = {"rpc.system": "kilonova", "rpc.service": row.topic, "rpc.method": row.name}
+    return tracing.start_span(f"{row.topic}/{row.name}", ctx.traceparent, attributes, kind)
 
 
 def handle_message(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
@@ -40,7 +50,9 @@ def handle_message(topic: str, handlers: Mapping[str, Handler], data: bytes) -> 
             if handler is None:
                 raise NoConsumer.for_missing_handler(topic, name)
             ctx = service_context() if context is None else from_message(context)
-            return codec.encode_reply(row, handler(ctx, request))
+            with start_rpc_span(row, ctx, "SERVER" if row.kind == "call" else "CONSUMER"):
+                ctx.traceparent = tracing.get_traceparent(ctx.traceparent)  # for work that outlives the handler
+                return codec.encode_reply(row, handler(ctx, request))
         except KilonovaError as error:
             LOG.debug("%s answered %s: %s", name, error.code, error)
             return codec.encode_fault(error)

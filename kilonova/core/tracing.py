@@ -9,6 +9,7 @@ Attributes are names that the code declares, ids and numbers. They never hold te
 
 from __future__ import annotations
 
+import atexit
 import threading
 from collections.abc import Mapping
 from typing import Any, Final, Literal, Protocol, Self
@@ -99,10 +100,11 @@ def setup(conf: Any, service: str) -> None:
         _tracer = create_tracer(service)
     except ValueError as error:
         raise TracingUnusable(reason=f"an OTEL_* variable cannot be used: {str(error).rstrip('.')}") from error
+    atexit.register(shut_down)
 
 
 def shut_down() -> None:
-    """Send the remaining spans, and disable tracing."""
+    """Send the remaining spans, and disable tracing. This also happens when the process exits."""
     global _tracer
     tracer, _tracer = _tracer, None
     if tracer is not None:

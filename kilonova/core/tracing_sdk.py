@@ -16,9 +16,11 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from kilonova import __version__
+from kilonova.core.concurrency import threads
 
 Attributes = Mapping[str, str | int]
 
+_CLOSE_TIMEOUT: Final = 5.0  # seconds
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
 _ONLY_VALUES: Final = {
     ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"): "http/protobuf",
@@ -58,7 +60,11 @@ class SdkTracer:
         return SdkRecording(self._tracer.start_span(name, context, trace.SpanKind[kind], attributes))
 
     def close(self) -> None:
-        self._provider.shutdown()
+        """Send the remaining spans. The SDK alone would wait 30 seconds for an unreachable collector."""
+        try:
+            threads.start("tracing-close", self._provider.shutdown).join(_CLOSE_TIMEOUT)
+        except RuntimeError:  # some versions of Python start no threads at exit
+            self._provider.shutdown()
 
 
 def create_tracer(service: str) -> SdkTracer:
@@ -75,6 +81,7 @@ def create_tracer(service: str) -> SdkTracer:
     configured = dict(resource.attributes)
     if str(configured.get("service.name")).startswith("unknown_service"):
         del configured["service.name"]
-    provider = TracerProvider(resource=Resource({**defaults, "process.pid": os.getpid(), **configured}))
+    resource = Resource({**defaults, "process.pid": os.getpid(), **configured})
+    provider = TracerProvider(resource=resource, shutdown_on_exit=False)
     provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
     return SdkTracer(provider)

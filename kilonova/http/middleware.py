@@ -17,11 +17,11 @@ from typing import Any, Protocol
 from oslo_context import context as oslo
 
 from kilonova.conf.settings import option, read_settings
-from kilonova.core import clock, ids, log
+from kilonova.core import clock, ids, log, tracing
 from kilonova.core.context import Context
 from kilonova.core.escaping import to_url_path
 from kilonova.core.metrics import NO_OPERATION, OFF, Meters
-from kilonova.http import database_unavailable
+from kilonova.http import database_unavailable, spans
 from kilonova.http.auth import Authenticator, set_anonymous_context
 from kilonova.http.error_format import REASONS, format_plain_error
 from kilonova.http.metrics import REQUESTS
@@ -161,7 +161,7 @@ _OWN_ID_HEADERS = {"compute": ("x-compute-request-id",)}
 
 
 class _CoreMiddleware:
-    """One middleware layer for request id, access log, metrics, size limit, authentication and context."""
+    """One middleware layer for request id, tracing, access log, metrics, size limit, authentication and context."""
 
     def __init__(
         self,
@@ -179,6 +179,11 @@ class _CoreMiddleware:
         self._policy = policy
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+        if tracing.is_enabled():
+            return spans.serve(self._serve, environ, start_response)
+        return self._serve(environ, start_response)
+
+    def _serve(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         before, service = oslo.get_current(), log.enter(self._service)
         started = clock.monotonic()
         environ[SERVICE] = self._service

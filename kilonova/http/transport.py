@@ -16,6 +16,7 @@ from kilonova.clients.rest import Body, Transport, TransportError
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.environ import ErrorLogStream
+from kilonova.http.spans import traced
 from kilonova.sql import deadlocks
 from kilonova.sql.engine import in_transaction
 
@@ -50,6 +51,7 @@ class WsgiTransport:
         status, response_headers, chunks = self.open(method, url, headers, body)
         return status, response_headers, b"".join(chunks)
 
+    @traced
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedResponse:
         _before_call(method)
         environ = _build_environ(method, url, headers, body)
@@ -203,6 +205,7 @@ class SocketTransport:
             key_file=keyfile,
         )
 
+    @traced
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> RawResponse:
         _before_call(method)
         try:
@@ -211,6 +214,7 @@ class SocketTransport:
         except self._failures as error:
             raise TransportError(str(error)) from error
 
+    @traced
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedResponse:
         _before_call(method)
         try:

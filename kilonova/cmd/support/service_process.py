@@ -114,7 +114,6 @@ def serve(
     finally:
         _notify_systemd(notify_socket, "STOPPING=1")
         service.stop()
-        tracing.shut_down()
     threads.check()
     return 0
 

@@ -16,7 +16,7 @@ from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
-from kilonova.core import log
+from kilonova.core import log, tracing
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
@@ -55,6 +55,7 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         settings.checked()
         log.setup(conf, "kilonova")
         findings.log()
+        tracing.setup(conf, "kilonova")
 
     lab_clouds = LabClouds(settings, shared)
     main = ReplaceableCloud(settings, shared, clouds=lab_clouds, checked=checked)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kilonova.core import seeded_random
+from kilonova.core import seeded_random, tracing
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.sql.transient_errors import to_try_again
@@ -61,8 +61,26 @@ class EngineServices:
 def run_step(services: EngineServices, run: ActiveRun) -> bool:
     """Advance a workflow by running its next step, undo function or failure handler."""
     run.entry.source = run.entry.source or seeded_random.derive_source("workflow", run.id)
-    with seeded_random.use(run.entry.source):
+    with seeded_random.use(run.entry.source), _start_span(run):
         return _run_step(services, run)
+
+
+def _start_span(run: ActiveRun) -> tracing.Span:
+    """Start the span of one call of a step. A span of a whole step or workflow would be lost with its conductor."""
+    if not tracing.is_enabled() or run.ctx.traceparent is None:
+        return tracing.NO_SPAN
+    if run.checkpoint.log.end:
+        step = "end"
+    elif state_machine.needs_candidate(run.checkpoint):
+        step = "next candidate"
+    else:
+        step = ("undo " if run.undoing else "") + run.plan.steps[run.checkpoint.step].name
+    attributes = {
+        "kilonova.workflow.id": run.id,
+        "kilonova.workflow.subject": run.subject,
+        "openstack.request_id": run.ctx.request_id,
+    }
+    return tracing.start_span(f"{run.name}: {step}", run.ctx.traceparent, attributes)
 
 
 def _run_step(services: EngineServices, run: ActiveRun) -> bool:
@@ -219,6 +237,7 @@ def _commit_done(
 
 
 def _handle_failure(services: EngineServices, run: ActiveRun, step: Step[Any, Any], error: Exception) -> bool:
+    tracing.record_error(error)
     run.record_report_phases()
     tries = run.checkpoint.log.tries + 1
     if run.undoing:
