@@ -96,7 +96,7 @@ def _list_options(parsed: argparse.Namespace, rest: list[str]) -> list[str]:
     """Return the global options as those of a `kilonova` command."""
     names = {word.partition("=")[0] for word in rest}
     has_own_files = not parsed.sources and not names.isdisjoint(("--config-file", "--state-dir"))
-    files = [] if has_own_files else global_options.list_command_files(_PROGRAM, parsed)
+    files = [] if has_own_files or global_options.uses_own_file(parsed) else global_options.list_files(_PROGRAM, parsed)
     options = [word for path in files for word in ("--config-file", str(path))]
     return options if parsed.wait is None else [*options, "--wait", parsed.wait]
 

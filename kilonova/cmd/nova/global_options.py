@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova import __version__
+from kilonova.cmd.support import config_options
 from kilonova.conf.errors import ConfigError
 
 NOVA_VERSION: Final = "34.0.0"
@@ -80,13 +81,9 @@ def list_files(program: str, arguments: argparse.Namespace) -> list[Path]:
     return [path for one in (*sources, *given) for path in ([one] if isinstance(one, Path) else _list_directory(one))]
 
 
-def list_command_files(program: str, arguments: argparse.Namespace) -> list[Path]:
-    """Return the files of `nova-manage` or `nova-status`. Without options, Kilonova's own file has precedence."""
-    from kilonova.cmd.support import config_options
-
-    if not arguments.sources and config_options.DEFAULT_FILE.exists():
-        return [config_options.DEFAULT_FILE]
-    return list_files(program, arguments)
+def uses_own_file(arguments: argparse.Namespace) -> bool:
+    """Return whether `nova-manage` and `nova-status` read Kilonova's default file, which has precedence over Nova's."""
+    return not arguments.sources and config_options.DEFAULT_FILE.exists()
 
 
 def format_version() -> str:

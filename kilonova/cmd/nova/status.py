@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from kilonova.cmd.nova import global_options
-from kilonova.cmd.support.config_options import print_notice
+from kilonova.cmd.support import config_options
 from kilonova.conf.errors import ConfigError
 from kilonova.core.escaping import to_printable
 
@@ -36,9 +36,11 @@ def run(words: Sequence[str]) -> int:
         from kilonova.operate.upgrade_checks import run_checks
 
         logging.getLogger().addHandler(logging.NullHandler())  # problems are printed as results
-        findings = run_checks(load(global_options.list_command_files(_PROGRAM, arguments), warn=False))
+        is_own = global_options.uses_own_file(arguments)
+        files = [config_options.DEFAULT_FILE] if is_own else global_options.list_files(_PROGRAM, arguments)
+        findings = run_checks(load(files, warn=False))
     except ConfigError as error:
-        print_notice(f"{_PROGRAM}: {error}")
+        config_options.print_notice(f"{_PROGRAM}: {error}")
         return global_options.EXIT_FAILED
     except Exception:  # Python's own exit code, 1, would pass as a warning
         traceback.print_exc()

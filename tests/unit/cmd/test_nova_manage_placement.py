@@ -11,6 +11,7 @@ from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.cmd import main, nova_manage
 from kilonova.cmd.operate.aggregates_sync import DONE, NO_NODE, NO_PROVIDER, NOT_CHANGED, SEVERAL_NODES, sync
 from kilonova.cmd.operate.placement_audit import AuditReport
+from kilonova.operate.placement import allocations_from_api
 from kilonova.operate.placement.integrity_check import Finding
 
 WRONG = Finding("missing", "server s", "holds nothing")
@@ -153,3 +154,11 @@ def test_aggregate_sync_failures_have_novas_exit_codes() -> None:
     nodes = {"two": ["p", "q"], "lost": ["x"], "busy": ["p"]}
     found = mirrored(FakePlacementAggregates(busy=99, p=set()), nodes, "two", "gone", "lost", "busy")
     assert found == [NOT_CHANGED, NO_NODE, NO_PROVIDER, SEVERAL_NODES], "by the hosts' names"
+
+
+def test_the_placement_of_another_region_is_not_audited(monkeypatch: pytest.MonkeyPatch) -> None:
+    provider = {"uuid": "there", "name": "there", "root_provider_uuid": "there"}
+    monkeypatch.setattr(allocations_from_api.HttpPlacement, "list_providers", lambda _self, **_: [provider])
+    monkeypatch.setattr(allocations_from_api.HttpAggregates, "get_hosts_by_node", lambda _self: {"here": "host"})
+    with pytest.raises(allocations_from_api.RegionsDiffer):
+        next(allocations_from_api.iter_pages(None, None))  # type: ignore[arg-type]
