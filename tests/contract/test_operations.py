@@ -96,10 +96,14 @@ MORE_ERRORS: dict[str, str] = {"PUT /servers/{}": _OTHER_NAME, "PUT /os-volumes_
 """Rows that declare other errors than the contract, with the reason."""
 
 
+MORE_POLICIES: dict[str, set[str]] = {"POST /servers/{}/action migrate": {"compute:servers:resize:cross_cell"}}
+"""Rules that Nova checks for an operation, in code that it shares with another, but does not document for it."""
+
+
 @pytest.mark.parametrize("key", sorted(ROWS), ids=shown)
 def test_a_row_names_the_contracts_policies(key: Key) -> None:
     named = {rule for op in ROWS[key] for rule in (op.policy, *op.also) if rule}
-    assert named == set(CONTRACT[key]["policies"])
+    assert named == set(CONTRACT[key]["policies"]) | MORE_POLICIES.get(shown(key), set())
 
 
 def test_every_policy_a_row_names_is_a_rule() -> None:
