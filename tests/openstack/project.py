@@ -128,7 +128,7 @@ class Project:
         self._undo.callback(cyborg.delete, f"/device_profiles?value={name}")
         self.profiles[name] = sum(amounts)
         flavor = self._create(self.admin.compute, "flavor", name=name, vcpus=1, ram=128, disk=1)
-        specs = {"accel:device_profile": name, "group_policy": "none"}
+        specs = {"accel:device_profile": name}
         self.admin.compute.post(f"/flavors/{flavor}/os-extra_specs", {"extra_specs": specs})
         return flavor
 
