@@ -15,7 +15,7 @@ up_barbican() {
 
 use_optional_venv() { # for the rest of this shell, and the processes that it starts
     VENV=$OPTIONAL_VENV PATH=$OPTIONAL_VENV/bin:$PATH
-    ENVIRONMENT+=("PATH=$PATH" "PYTHONPATH=$SETUP/drivers")
+    START_VARIABLES=("PATH=$PATH" "PYTHONPATH=$SETUP/drivers")
 }
 
 create_database() { sql -e "CREATE DATABASE IF NOT EXISTS $1 CHARACTER SET utf8mb3"; }

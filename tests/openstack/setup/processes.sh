@@ -4,6 +4,8 @@
 # pid/NAME has the id and start time of nsenter or unshare, whose only child is the program. The controller's id is one
 # of the real machine. All others are the controller's, which sees the processes of the hosts too.
 
+START_VARIABLES=() # NAME=VALUE: added to the environment of a process, also when it is started again
+
 fail() {
     echo "$*" >&2
     exit 1
@@ -62,7 +64,7 @@ spawn() { # spawn NAME COMMAND...
 start() { # start NAME [MACHINE COMMAND...]: unless it runs; by default with its last command
     local name=$1 words
     runs "$name" && return
-    [ $# = 1 ] || printf '%s\0' "${@:2}" >"$STATE/commands/$name"
+    [ $# = 1 ] || printf '%s\0' "$2" "${START_VARIABLES[@]}" "${@:3}" >"$STATE/commands/$name"
     mapfile -d '' words <"$STATE/commands/$name"
     entry_to "${words[0]}"
     spawn "$name" "${ENTRY[@]}" env --chdir=/ --ignore-environment "${ENVIRONMENT[@]}" "${words[@]:1}"
