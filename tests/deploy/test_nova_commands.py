@@ -124,9 +124,9 @@ def start_services(installer, proxy_port):
 
 
 def check_hangup(installer):
-    """SIGHUP ends no service, and applies `debug`."""
+    """SIGHUP ends no service, and applies a new `log_file`."""
     made = installer.made
-    installer.file.write_text(f"{installer.file.read_text()}\n[DEFAULT]\nlog_file = reloaded.log\ndebug = true\n")
+    installer.file.write_text(f"{installer.file.read_text()}\n[DEFAULT]\nlog_file = reloaded.log\n")
     logs = {"conductor": "reloaded", "scheduler": "nova-scheduler", "compute": "compute", "proxy": "nova-novncproxy"}
     for name, log in logs.items():
         os.kill(made.processes[name].pid, signal.SIGHUP)

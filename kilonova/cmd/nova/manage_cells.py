@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from kilonova.cells.cell_databases import CELL0
 from kilonova.cmd.operate import cell
 from kilonova.cmd.support.config_options import print_notice
 from kilonova.cmd.support.database_actions import Action, build_flag, open_cells, parse_count
@@ -26,7 +27,7 @@ def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     """Register cell0 unless it exists. Installers repeat this with an old URL, and look for Nova's words."""
     from kilonova.cells import registry
 
-    is_new = all(row.uuid != registry.CELL0 for row in registry.list_cells(api))
+    is_new = all(row.uuid != CELL0 for row in registry.list_cells(api))
     if not is_new:
         print("Cell0 is already setup")
     try:
@@ -53,7 +54,7 @@ def _update(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
 
     owner = find_configured_cell(registry.list_cells(api), conf.database.connection)
     is_own = owner.uuid == arguments.cell_uuid if owner else bool(conf.database.connection)
-    if is_own and arguments.cell_uuid != registry.CELL0 and not (arguments.enable or arguments.disable):
+    if is_own and arguments.cell_uuid != CELL0 and not (arguments.enable or arguments.disable):
         arguments.transport_url = arguments.transport_url or conf.transport_url or None
         arguments.database_connection = arguments.database_connection or conf.database.connection
     return cell.ACTIONS["update_cell"].run(arguments, conf, api)
@@ -71,7 +72,7 @@ def _map_own_cell(arguments: argparse.Namespace, conf: Any, api: Database) -> tu
     arguments.database_connection = None
     transport_url, database_url = cell.get_transport_url(arguments, conf), cell.get_database_url(arguments, conf)
     row = find_configured_cell(registry.list_cells(api), database_url)
-    if row is None or row.uuid == registry.CELL0:
+    if row is None or row.uuid == CELL0:
         name = getattr(arguments, "name", None)
         uuid = registry.create(api, name=name, transport_url=transport_url, database_connection=database_url)
     else:
@@ -93,7 +94,7 @@ def _map_cell_and_hosts(arguments: argparse.Namespace, conf: Any, api: Database)
 
 
 def _set_up(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
-    from kilonova.cells import registry, server_mappings
+    from kilonova.cells import server_mappings
     from kilonova.db import schema_sync
     from kilonova.sql import connectivity
 
@@ -101,8 +102,8 @@ def _set_up(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     cell.get_transport_url(arguments, conf)
     cell.get_database_url(arguments, conf)
     _map_cell0(arguments, conf, api)
-    with open_cells(conf, api) as cells, connectivity.translate_errors(cells.database(registry.CELL0)):
-        schema_sync.prepare_cell(cells.database(registry.CELL0))
+    with open_cells(conf, api) as cells, connectivity.translate_errors(cells.database(CELL0)):
+        schema_sync.prepare_cell(cells.database(CELL0))
     uuid, has_hosts = _map_own_cell(arguments, conf, api)
     with open_cells(conf, api) as cells:
         server_mappings.map_servers(cells, cells.cell(uuid))
