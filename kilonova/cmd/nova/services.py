@@ -59,7 +59,8 @@ def run(name: str, words: Sequence[str]) -> int:
         files = global_options.list_files(name, arguments)
         conf, findings = _load(name, arguments)
         build = _choose_builder(program, arguments)
-        return service_process.serve(program.service, conf, findings, build, partial(_reload_logging, name, arguments))
+        on_hangup = [partial(_reload_logging, name, arguments)]
+        return service_process.serve(program.service, conf, findings, build, on_hangup)
     except (KilonovaError, ConfigError) as error:
         print_notice(f"{name}: {to_printable(add_location(str(error), files), keep_lines=True)}")
         return 1

@@ -7,7 +7,7 @@ import logging
 import os
 import signal
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -80,15 +80,19 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
         findings.require_usable()
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
-    return serve(name, conf, findings, build, (lambda: None) if reloads else None)
+    return serve(name, conf, findings, build, [] if reloads else None)
 
 
 def serve(
-    name: str, conf: Any, findings: Review, build: Callable[[Any], Cloud], on_hangup: Callable[[], None] | None
+    name: str,
+    conf: Any,
+    findings: Review,
+    build: Callable[[Any], Cloud],
+    on_hangup: Sequence[Callable[[], None]] | None,
 ) -> int:
     """Run a service with a loaded configuration until SIGTERM or SIGINT, and return the exit code.
 
-    on_hangup: called on SIGHUP, before the service reloads its data; None lets the signal end the process.
+    on_hangup: functions to call on SIGHUP, before the service reloads its data; None lets the signal end the process.
     """
     from kilonova.core import log, tracing
 
@@ -105,8 +109,8 @@ def serve(
     service = _start_with_retries(name, conf, build, stopped)
     if service is None:
         return 0
-    if on_hangup is not None:
-        threads.start("reload", partial(run_reload_loop, partial(_reload, on_hangup, service), reload_requested))
+    if reloads := [reload for reload in (*(on_hangup or ()), service.reload) if reload is not None]:
+        threads.start("reload", partial(run_reload_loop, partial(_call_all, reloads), reload_requested))
     try:
         print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
         _notify_systemd(notify_socket, "READY=1")
@@ -118,10 +122,9 @@ def serve(
     return 0
 
 
-def _reload(on_hangup: Callable[[], None], service: Cloud) -> None:
-    on_hangup()
-    if service.reload is not None:
-        service.reload()
+def _call_all(functions: Sequence[Callable[[], None]]) -> None:
+    for function in functions:
+        function()
 
 
 def _notify_systemd(address: str | None, state: str) -> None:
