@@ -45,7 +45,7 @@ def _needed(project, servers, ports):
         name, host = server["id"], server["OS-EXT-SRV-ATTR:host"] or None
         if host:
             needed |= {f"domain kn-{name} on {host}", f"directory {name} on {host}", f"allocation {name} on {host}"}
-        elif server["image"]:
+        elif server["image"] and server["status"] != "ERROR":
             needed.add(f"image of shelved {name} active")
         addresses = {row["OS-EXT-IPS-MAC:mac_addr"] for rows in server["addresses"].values() for row in rows}
         for port in (port for port in ports if port["mac_address"] in addresses):
