@@ -129,7 +129,7 @@ def _check_quota(api: ApiContext, connection: Connection, limits: quotas.Limits,
 def delete(api: ApiContext, user_id: str, name: str) -> None:
     """Remove a key pair. Raises KeypairNotFound."""
     with resources.report_errors(api):
-        row = find(api, user_id, name)._asdict()
+        row = find(api, user_id, name)._asdict() if api.notifications.enabled else {}
         resources.send_keypair(api, "delete.start", row)
         with api.cells.api.write() as connection:
             if not keypairs.delete(connection, user_id, name):

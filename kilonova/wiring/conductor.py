@@ -75,13 +75,12 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     parts: list[Any] = [notifier, RoleCheck(shared.users)]
     if cell is not None:
         database = shared.cells.database(cell)
-        new_hosts = NewHostPolicy.from_conf(conf, all_in_one=False)
         reports = AgentReports(
             database,
             shared.cells.api,
             cell,
             shared.bus,
-            new_hosts,
+            NewHostPolicy.from_conf(conf, all_in_one=False),
             engine.on_heartbeat,
             shared.directory,
             resume_guests=api.settings.resume_guests_state_on_host_boot,
@@ -98,8 +97,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     if API in journals:
         handlers |= reconcilers.handlers()
     parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
-    if API in journals:
-        parts.append(reconcilers)
+    parts += [reconcilers] if API in journals else []
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
     return _create_process(conf, instance, parts, shared, process_meters)
 

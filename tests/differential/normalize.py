@@ -16,7 +16,7 @@ _TRANSPORT_HEADERS = frozenset(("connection", "content-length", "date", "keep-al
 _BY_TYPE = frozenset((
     # generated
     "hostId", "private_key", "random_seed", "traceback", "details",
-    "module_name", "function_name", "exception", "exception_message", "checksum",
+    "module_name", "function_name", "exception", "exception_message",
     # measured
     "report_count",
     "hours", "uptime", "total_hours", "total_local_gb_usage", "total_memory_mb_usage", "total_vcpus_usage",

@@ -16,6 +16,5 @@ notification_format = both
 
 
 def sent(here: RunningCloud) -> list[dict[str, Any]]:
-    """The notifications in the log. The scheduler's come first: it has a queue of its own, so either may be ahead."""
-    rows = [json.loads(line[line.index("{") :]) for line in here.log() if '"event_type"' in line]
-    return sorted(rows, key=lambda row: not row["event_type"].startswith("scheduler."))
+    """The notifications in the log."""
+    return [json.loads(line[line.index("{") :]) for line in here.log() if '"event_type"' in line]

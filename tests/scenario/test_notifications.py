@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
+from unittest import mock
 
+from kilonova.scheduler.service import Scheduler
 from tests.http.compute.action_results import wait_for_latest_action
 from tests.http.compute.actions import act, wait_for_status
 from tests.http.compute.cloud import remove
-from tests.scenario.running_cloud import boot, start_cloud
+from tests.scenario.running_cloud import boot, create, start_cloud
 from tests.scenario.sent_notifications import CONFIG, sent
 from tests.support.waiting import wait_until
 
@@ -19,7 +22,7 @@ def test_server_notifications_come_in_both_formats_with_the_requesting_user(tmp_
         demo.ok("POST", f"/servers/{server}/action", {"os-stop": None})
         wait_until(lambda: demo.get(f"/servers/{server}")["server"]["status"] == "SHUTOFF")
         remove(demo, server)
-    told = sent(here)
+    told = [row for row in sent(here) if row["event_type"] != "service.create"]
     phases = [f"{name}.{phase}" for name in ("create", "power_off") for phase in ("start", "end")]
     phases += ["delete.start", "shutdown.start", "shutdown.end", "delete.end"]
     decisions = [f"scheduler.select_destinations.{phase}" for phase in ("start", "end")]
@@ -53,3 +56,31 @@ def test_notifications_are_sent_for_locks_snapshots_and_the_usage_before_a_rescu
     assert (told["instance.lock"]["locked_reason"], told["instance.unlock"]["locked"]) == ("mine", False)
     assert told["instance.snapshot.end"]["snapshot_image_id"] == image
     assert told["instance.exists"]["audit_period"]
+
+
+def test_vm_state_omits_the_former_task_and_a_cancelled_build_is_a_deletion(tmp_path: Path) -> None:
+    config = f"{CONFIG}notify_on_state_change = vm_state\n"
+    released, schedule = threading.Event(), Scheduler.select_destinations
+
+    def schedule_late(*arguments):
+        released.wait(60)
+        return schedule(*arguments)
+
+    with (
+        mock.patch.object(Scheduler, "select_destinations", schedule_late),
+        start_cloud(tmp_path / "state", config=config) as here,
+    ):
+        cancelled = create(here.demo)
+        here.demo.ok("DELETE", f"/servers/{cancelled}")
+        released.set()
+        boot(here.demo)
+    rows = [(row["event_type"], row["payload"].get("nova_object.data", {})) for row in sent(here)]
+    assert [(name, data["state"]) for name, data in rows if data.get("uuid") == cancelled] == [
+        ("instance.delete.start", "building"),
+        ("instance.delete.end", "deleted"),
+    ]
+    changes = [data["state_update"]["nova_object.data"] for name, data in rows if name == "instance.update"]
+    assert [(change["old_task_state"], change["new_task_state"]) for change in changes] == [
+        *((task, task) for task in ("scheduling", "networking", "spawning")),
+        ("spawning", None),
+    ]

@@ -90,6 +90,7 @@ MAX_COUNTS: Final = {
     "delete_volumes": (84, 14),
     "mirror_aggregates": (35, 6),
     "forget_host": (29, 6),
+    "follow_caching": (11, 4),
 }
 """(statements, commits) of each scenario. Write the new numbers here when they have fallen."""
 

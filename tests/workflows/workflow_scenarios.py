@@ -9,12 +9,14 @@ A new action needs a row in SCENARIOS, at the end of this file, and mostly nothi
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from kilonova.compute import aggregates, services
+from kilonova.bus.notifications import Notifications
+from kilonova.compute import aggregates, cached_images, services
 from kilonova.compute.servers.actions import ROWS, Action
 from kilonova.core import states
+from kilonova.core.context import service_context
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.volumes.volumes import POOLS
 from kilonova.workflows.engine.step import AnyWorkflow
@@ -288,6 +290,13 @@ def _join_aggregate(cloud: Cloud, _server: str) -> None:
     cloud.away = set()
 
 
+def _cache_images(cloud: Cloud, _server: str) -> None:
+    """Pre-cache an image with notifications enabled. The host is one that no agent serves, so no thread downloads."""
+    aggregate = replace(aggregates.create(cloud.api, "some", None), hosts=("gone",))
+    api = replace(cloud.api, notifications=Notifications(Notifications(None).open_sender))
+    cached_images.cache(api, service_context(overwrite=False), aggregate, [])
+
+
 def _delete_host(cloud: Cloud, _server: str) -> None:
     """Delete a host whose agent is stopped, while Placement is unreachable."""
     cloud.stop_agent()
@@ -389,6 +398,7 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("delete_volumes", None, prepare=_only_a_volume, start=_delete_unscheduled),
     Scenario("mirror_aggregates", None, prepare=_no_server, start=_join_aggregate),
     Scenario("forget_host", None, prepare=_no_server, start=_delete_host),
+    Scenario("follow_caching", None, prepare=_no_server, start=_cache_images),
 )  # fmt: skip
 
 BY_NAME: Final = {scenario.name: scenario for scenario in SCENARIOS}

@@ -3,6 +3,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply
 from kilonova.bus.in_process import LocalBus
+from kilonova.bus.notifications import Notifications
 from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
@@ -238,3 +240,26 @@ def test_metrics_change_only_the_agents_own_hosts_and_not_their_update_time(cell
         ([{"name": "cpu.percent", "value": 7}], None),
         ([], None),
     ]
+
+
+def test_a_new_host_its_metrics_and_an_unreachable_hypervisor_are_notified(cell: Database, api: Database) -> None:
+    sender = mock.Mock()
+    notifications = Notifications(lambda: sender)
+    rig = ConductorHarness(cell, api, notifications=notifications)
+    for _ in range(2):
+        rig.report("h1", host_ip="192.0.2.1")
+    metrics = HostMetrics("libvirt.LibvirtDriver", clock.utcnow(), ("cpu.percent",), {"h1": (40,)})
+    rig.bus.call(calls.host_reports, HostReports("a1", 1, 74, (), metrics))
+    for silent in (("h1",), ("h1",), ()):
+        rig.beat(silent=silent)
+    notifications.start()
+    notifications.stop()
+    sent = [call.args[0] for call in sender.send.call_args_list]
+    assert [row.event_type for row in sent] == [
+        "service.create", "compute.metrics.update", "metrics.update", "libvirt.connect.error", "service.update",
+        "service.update",
+    ]  # fmt: skip
+    _, legacy, measured, error, disabled, enabled = (row.payload.get("nova_object.data", row.payload) for row in sent)
+    assert (legacy["metrics"][0]["value"], measured["metrics"][0]["nova_object.data"]["value"]) == (0.4, 40)
+    assert (error["ip"], sent[3].error, sent[3].publisher) == ("192.0.2.1", True, "nova-compute:h1")
+    assert (disabled["disabled"], enabled["disabled"]) == (True, False)

@@ -146,6 +146,7 @@ OUR_GROUPS = {
     "archive",
     "reconcilers",
     "simulated",
+    "tracing",
     "embedded",
     "prometheus",
     "http",

@@ -187,12 +187,13 @@ def test_config_check_classifies_each_option_for_the_chosen_services(write, caps
     [
         ("kolla-ansible", "novncproxy_host novncproxy_port api_servers skip_cpu_compare_on_dest"),
         ("openstack-ansible", "auth_schemes"),
-        ("openstack-helm", "notify_on_state_change"),
-        ("devstack", "notify_on_state_change pointer_model libvirt_disable_apic"),
+        ("openstack-helm", ""),
+        ("devstack", "pointer_model libvirt_disable_apic"),
         ("install-guide", "api_servers"),
     ],
 )
 def test_the_file_of_an_installer_stops_nothing_and_has_no_unknown_option(installer, unsupported, capsys):
-    assert main(["config", "check", "-q", "-f", "json", str(INSTALLERS / f"{installer}.conf")]) == 1
+    status = main(["config", "check", "-q", "-f", "json", str(INSTALLERS / f"{installer}.conf")])
+    assert status == (1 if unsupported else 0)
     found = [(row["result"], row["option"].partition(".")[2]) for row in json.loads(capsys.readouterr().out)]
     assert found == [("unsupported", name) for name in unsupported.split()]
