@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from kilonova.conf.load import load
 from kilonova.core import clock
 from kilonova.core.errors import Unavailable
+from kilonova.http.middleware import build_pipeline, load_settings
 from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
@@ -49,6 +51,16 @@ def test_without_a_proxy_the_source_address_identifies_the_server(guest: Guest, 
     assert place.straight(guest, address).json(PATH)["uuid"] == guest.server["id"]
     assert place.straight(guest, "127.101.99.99").request(PATH).status == 404
     assert place.straight(guest, "no address").request(PATH).status == 404
+
+
+@pytest.mark.parametrize(("trusted", "status"), [(True, 200), (False, 404)])
+def test_a_forwarded_address_identifies_the_server_only_if_proxy_headers_are_trusted(
+    guest: Guest, place: MetadataCloud, trusted: bool, status: int
+) -> None:
+    conf = load(overrides={"oslo_middleware.enable_proxy_headers_parsing": trusted}, warn=False)
+    app = build_pipeline(MetadataApp(place.api, MetadataSettings()), service="metadata", settings=load_settings(conf))
+    headers = {"X-Forwarded-For": guest.server["addresses"]["private"][0]["addr"]}
+    assert replace(guest, transport=WsgiTransport(app), prefix="", headers=headers).request(PATH).status == status
 
 
 def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: MetadataCloud) -> None:
