@@ -220,7 +220,8 @@ def start(
     service, cell = services.get_by_host(api, host, COMPUTE)
     _check_up(api, service)
     # Conductors have no policy, so servers that reach the host after this request stay in their cell.
-    crossing = _list_crossing(api, KINDS[kind], _load_servers(cell.database, service.host), authorize)
+    host_servers = _load_servers(cell.database, service.host) if KINDS[kind].cross_cell else []
+    crossing = _list_crossing(api, KINDS[kind], host_servers, authorize)
     members = tuple(Member(server.uuid, server.display_name, cross_cell=True) for server in crossing)
     batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel, members), KINDS[kind].inwards
     with cell.database.write() as connection:
