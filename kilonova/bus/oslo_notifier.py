@@ -5,6 +5,7 @@ Only `notifications` imports this module, and only if a driver is configured.
 
 from __future__ import annotations
 
+from importlib.metadata import entry_points
 from typing import Any, Final
 
 import oslo_messaging as messaging
@@ -27,6 +28,7 @@ def build_notifier_options(conf: Any) -> cfg.ConfigOpts:
     Raises ConfigError if an option is invalid or a required transport URL is missing.
     """
     group = conf.oslo_messaging_notifications
+    _check_destinations(conf)
     options, groups = read_library_options(conf)
     options.set_default("control_exchange", EXCHANGE)
     for name, value in (("driver", group.driver), ("topics", group.topics), ("retry", group.retry)):
@@ -40,6 +42,23 @@ def build_notifier_options(conf: Any) -> cfg.ConfigOpts:
             "[oslo_messaging_notifications] driver needs a message broker: set transport_url there or in [DEFAULT]"
         )
     return options
+
+
+def _check_destinations(conf: Any) -> None:
+    """Raise ConfigError for an unknown driver or a format without topics. oslo.messaging would just send nothing."""
+    group, form = conf.oslo_messaging_notifications, conf.notifications.notification_format
+    installed = entry_points(group="oslo.messaging.notify.drivers").names
+    if unknown := sorted(set(group.driver) - {"", *installed}):
+        raise ConfigError(
+            f"[oslo_messaging_notifications] driver {unknown[0]!r} is none of {', '.join(sorted(installed))}."
+            " Repeat the option for several drivers."
+        )
+    if form != "unversioned" and not conf.notifications.versioned_notifications_topics:
+        raise ConfigError("[notifications] versioned_notifications_topics is empty, so none could be sent.")
+    if form != "versioned" and not group.topics:
+        raise ConfigError(
+            "[oslo_messaging_notifications] topics is empty, so no unversioned notification could be sent."
+        )
 
 
 def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:

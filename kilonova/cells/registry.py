@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kilonova.cells.cell_databases import CELL0
 from kilonova.cells.cell_urls import NOT_CONFIGURED, ConfiguredUrls
-from kilonova.conf.url_templates import expand_database_url, expand_transport_url
+from kilonova.conf.url_templates import check_variables, expand_database_url, expand_transport_url
 from kilonova.core import ids
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
@@ -258,8 +258,10 @@ def _get_cell(connection: Any, uuid: str) -> Any:
 def _check_urls(uuid: str, transport_url: str | None, database_url: str | None, configured: ConfiguredUrls) -> None:
     """Check the URLs that are given. Raises ConfigError for a template that cannot be filled in."""
     if database_url is not None:
+        check_variables(database_url)
         urls.parse(expand_database_url(database_url, configured.database))
     if transport_url is not None and not (uuid == CELL0 and transport_url.startswith("none:")):
+        check_variables(transport_url)
         scheme, separator, _ = expand_transport_url(transport_url, configured.transport).partition("://")
         if not scheme or not separator:
             raise TransportInvalid(address=mask_transport_url(transport_url))

@@ -181,8 +181,9 @@ def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
 
     Raises HostNotFound (checked first), AggregateNotFound, HostInAggregate and ZoneConflict.
     """
-    node = hosts.get_node(api, host)
-    aggregate = find(api, aggregate_id)
+    with resources.report_errors(api):
+        node = hosts.get_node(api, host)
+        aggregate = find(api, aggregate_id)
     provider = None if node is None else node.uuid
     return _notify_around(api, "add_host", aggregate, lambda: _add_host(api, aggregate, host, provider))
 

@@ -24,6 +24,15 @@ def expand_transport_url(url: str, configured: str | None) -> str:
     return _expand(url, configured, "[DEFAULT] transport_url")
 
 
+def check_variables(url: str) -> None:
+    """Raise ConfigError if a template has an unknown variable. In other URLs, braces may be part of a password."""
+    if _VARIABLE.search(url) and (unknown := re.search(r"\{\w*\}", _VARIABLE.sub("", url))):
+        raise ConfigError(
+            f"The URL of a cell has the unknown variable {unknown[0]}."
+            " Use scheme, username, password, hostname, port, path, query or fragment."
+        )
+
+
 def _expand(url: str, configured: str | None, option: str) -> str:
     if not _VARIABLE.search(url):
         return url

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Mapping
+from contextlib import suppress
+from importlib.metadata import entry_points
 from typing import Final
 
 from opentelemetry import trace
@@ -67,6 +69,29 @@ class SdkTracer:
             self._provider.shutdown()
 
 
+def _check_sampler() -> None:
+    """Raise ValueError for a sampler or a ratio that the SDK would replace with sampling everything."""
+    name = os.environ.get("OTEL_TRACES_SAMPLER", "").strip().lower() or "parentbased_always_on"
+    known = name.removeprefix("parentbased_") in ("always_on", "always_off", "traceidratio")
+    if not known and name not in entry_points(group="opentelemetry_traces_sampler").names:
+        raise ValueError(f"OTEL_TRACES_SAMPLER names no sampler: {name!r}")
+    if name.endswith("traceidratio"):
+        with suppress(ValueError):
+            if 0 <= float(os.environ.get("OTEL_TRACES_SAMPLER_ARG") or 1) <= 1:
+                return
+        raise ValueError("OTEL_TRACES_SAMPLER_ARG must be a number from 0 to 1")
+
+
+def _check_collector() -> None:
+    """Raise ValueError for an endpoint or a file with which every export would fail."""
+    for prefix in ("OTEL_EXPORTER_OTLP_", "OTEL_EXPORTER_OTLP_TRACES_"):
+        if (url := os.environ.get(f"{prefix}ENDPOINT")) and not url.lower().startswith(("http://", "https://")):
+            raise ValueError(f"{prefix}ENDPOINT must begin with http:// or https://")
+        for name in (f"{prefix}CERTIFICATE", f"{prefix}CLIENT_CERTIFICATE", f"{prefix}CLIENT_KEY"):
+            if (path := os.environ.get(name)) and not os.access(path, os.R_OK):
+                raise ValueError(f"{name} names a file that cannot be read")
+
+
 def create_tracer(service: str) -> SdkTracer:
     """Create a tracer from the OTEL_* variables. Raises ValueError if one is invalid or unsupported.
 
@@ -76,6 +101,8 @@ def create_tracer(service: str) -> SdkTracer:
         name = next((name for name in names if os.environ.get(name)), None)
         if name is not None and os.environ[name].strip() != only:
             raise ValueError(f"{name} must be {only}")
+    _check_sampler()
+    _check_collector()
     resource = Resource.create()
     defaults = {"service.name": service, "service.version": __version__, "host.name": socket.gethostname()}
     configured = dict(resource.attributes)

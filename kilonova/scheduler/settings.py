@@ -6,6 +6,7 @@ The pipeline gets this value as an argument and never reads the configuration it
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -96,7 +97,11 @@ def parse_ratios(option: str, parts: Sequence[str]) -> tuple[tuple[str, float], 
     for part in parts:
         name, _, number = part.partition("=")
         try:
-            pairs.append((name.strip(), float(number)))
+            ratio = float(number)
         except ValueError:
+            ratio = math.nan
+        if math.isfinite(ratio):
+            pairs.append((name.strip(), ratio))
+        else:
             LOG.error("Ignoring %r in %s: expected name=number", part, option)
     return tuple(pairs)

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import json
 from argparse import Namespace
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.support import api_clients, lab_api
 from kilonova.core import clock
+from kilonova.core.errors import Forbidden
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active_faults
 from kilonova.wiring import all_in_one
@@ -227,6 +230,19 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
         assert down_hosts(cloud) == []
         wait_for_status(cloud.demo, held, "ACTIVE")
         boot(cloud.demo)
+
+
+def test_commands_explain_a_distributed_cloud_without_lab_and_a_rule_that_denies_administrators(monkeypatch) -> None:
+    def respond(status, body):
+        transport = mock.Mock(**{"send.return_value": (status, {}, json.dumps(body).encode())})
+        return RestClient("lab", "http://127.0.0.1/lab", transport, FixedToken(""))
+
+    monkeypatch.setattr(api_clients, "create_sibling_client", lambda *_: respond(300, {"choices": []}))
+    with pytest.raises(lab_api.LabNotFound):
+        lab_api.call(Namespace(), "GET", "/faults")
+    denied = {"forbidden": {"message": "Policy doesn't allow compute:servers:resize:cross_cell to be performed."}}
+    with pytest.raises(Forbidden, match="resize:cross_cell"):
+        api_clients.call(respond(403, denied), "POST", "/hosts/h/batch")
 
 
 def test_a_cloud_that_other_machines_reach_has_no_lab_api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -85,6 +85,21 @@ def test_another_protocol_is_refused(enable, name, value):
         enable(**{name: value})
 
 
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("OTEL_TRACES_SAMPLER", "ratio"),
+        ("OTEL_TRACES_SAMPLER_ARG", "1%"),
+        ("OTEL_TRACES_SAMPLER_ARG", "5"),
+        ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "127.0.0.1:4318"),
+        ("OTEL_EXPORTER_OTLP_CERTIFICATE", "missing.pem"),
+    ],
+)
+def test_a_value_that_the_sdk_would_ignore_is_refused(enable, name, value):
+    with pytest.raises(tracing.TracingUnusable, match=f"{name} "):
+        enable(**{"OTEL_TRACES_SAMPLER": "traceidratio", name: value})
+
+
 @pytest.mark.full
 def test_enabling_tracing_without_the_extra_stops_the_start(tmp_path):
     (tmp_path / "k.conf").write_text(f"[DEFAULT]\nstate_path = {tmp_path}\n[tracing]\nenabled = true\n")

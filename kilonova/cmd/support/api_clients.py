@@ -173,13 +173,15 @@ def create_sibling_client(arguments: argparse.Namespace, name: str) -> RestClien
 def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Call an API and return the response body.
 
-    Raises AdminRequired for a 403 response, and otherwise the errors of `clients.rest`.
+    Raises AdminRequired for a 403 that an administrator would not get, and otherwise the errors of `clients.rest`.
     """
     from kilonova.clients.rest import RemoteForbidden
 
     try:
         response: dict[str, Any] = api.call(method, path, json=body)
     except RemoteForbidden as error:
+        if "resize:cross_cell" in error.text:  # which no one passes by default, not even an administrator
+            raise
         raise AdminRequired from error
     return response
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from kilonova.cmd.support import api_clients
-from kilonova.core.errors import Conflict, Invalid, NotFound
+from kilonova.core.errors import Conflict, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
@@ -29,6 +29,10 @@ def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[st
     api = api_clients.create_sibling_client(arguments, "lab")
     try:
         return api_clients.call(api, method, path, body)
+    except Unavailable as error:
+        if str(error.details.get("reason")).startswith("HTTP 300"):  # a Compute API lists its versions for other paths
+            raise LabNotFound from None
+        raise
     except (Invalid, NotFound, Conflict) as error:
         if isinstance(error, NotFound):
             _require_lab(api)

@@ -107,7 +107,10 @@ def explain_failure(trace: Trace, requested: int, placed: int) -> str:
     if not trace.candidates:
         return prefix + _explain_no_candidates(trace)
     if not trace.hosts:
-        return f"{prefix}Host states: no compute service is known for the {trace.candidates} candidates of Placement."
+        return (
+            f"{prefix}Host states: no compute service is known for the {trace.candidates} candidates of Placement"
+            " in an enabled cell that the server may use."
+        )
     decisive = next((row for row in trace.filters if row.after == 0 and row.before), None)
     if decisive is not None:
         return (

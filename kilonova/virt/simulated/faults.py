@@ -25,7 +25,10 @@ _PATTERN = re.compile(r"(?P<command>[a-z]+)@(?P<first>\d+)(-(?P<last>\d+))?(:(?P
 
 class FaultInvalid(Invalid):
     code = "fault_invalid"
-    message = "[simulated] faults: {text!r} is not a fault: command@N, command@N-M, command@N:host, with ! or ~."
+    message = (
+        "[simulated] faults: {text!r} is not a fault: command@N, command@N-M, command@N:host, with ! or ~."
+        f" Calls are counted from 1, and the commands are {', '.join(COMMANDS)}."
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +50,10 @@ def parse(text: str) -> InjectedFault:
     match = _PATTERN.fullmatch(text.strip())
     if match is None or match["command"] not in COMMANDS:
         raise FaultInvalid(text=text)
-    first = int(match["first"])
-    return InjectedFault(match["command"], first, int(match["last"] or first), match["host"], _ERRORS[match["error"]])
+    first, last = int(match["first"]), int(match["last"] or match["first"])
+    if last < max(1, first):
+        raise FaultInvalid(text=text)
+    return InjectedFault(match["command"], first, last, match["host"], _ERRORS[match["error"]])
 
 
 class FaultPlan:

@@ -136,6 +136,20 @@ def test_a_driver_that_needs_a_broker_without_one_is_refused_at_start(tmp_path: 
         from_conf(configured(tmp_path, "[oslo_messaging_notifications]\ndriver = messagingv2\n"))
 
 
+@pytest.mark.parametrize(
+    ("lines", "message"),
+    [
+        ("driver = messagingv3", "'messagingv3' is none of"),
+        ("driver = messagingv2,log", "Repeat the option"),
+        ("driver = log\ntopics =", "topics is empty"),
+        ("driver = log\n[notifications]\nnotification_format = both\nversioned_notifications_topics =", "versioned_"),
+    ],
+)
+def test_options_with_which_nothing_would_arrive_are_refused(tmp_path: Path, lines: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        from_conf(configured(tmp_path, f"[oslo_messaging_notifications]\n{lines}\n"))
+
+
 def test_the_log_driver_writes_them_into_the_log(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     text = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = versioned\n"
     made = from_conf(configured(tmp_path, text))

@@ -172,6 +172,13 @@ def test_a_template_without_its_values_is_refused(configured):
         expand_transport_url("rabbit://{hostname2}/", configured)
 
 
+def test_a_template_with_an_unknown_variable_is_not_registered(installed):
+    words = "cell_v2 create_cell --name x --database_connection '{scheme}://{user}@db/x' --transport-url rabbit://mq/x"
+    installed.run(words, 255)
+    assert "unknown variable {user}" in installed.err
+    assert "{user}" not in installed.run("cell_v2 list_cells --verbose")
+
+
 def test_a_cell_is_found_under_another_account_and_the_default_port():
     class Row:
         database_connection = "mysql+pymysql://api:a@db/nova?charset=utf8"
