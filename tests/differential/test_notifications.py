@@ -12,9 +12,13 @@ from tests.differential.suites import get_cases
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_the_differences_are_those_listed(shared, kind, tmp_path):
-    with start_kilonova_with_notifications(tmp_path / "cloud", shared.cloud_databases(kind)) as cloud:
+@pytest.fixture(params=KINDS)
+def cloud_databases(request, shared):
+    return shared.cloud_databases(request.param)
+
+
+def test_the_differences_are_those_listed(cloud_databases, tmp_path):
+    with start_kilonova_with_notifications(tmp_path / "cloud", cloud_databases) as cloud:
         differences = replay(cloud, get_cases("notifications"))
     unlisted = find_unlisted(differences, KNOWN_IN_NOTIFICATIONS)
     assert not unlisted, f"{len(unlisted)} unlisted differences:\n" + "\n".join(map(str, unlisted[:40]))

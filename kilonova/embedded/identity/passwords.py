@@ -85,7 +85,12 @@ def _matches(secret: str, hashed: str) -> bool:
 
 def _scrypt(secret: str, salt: bytes, cost: int, block: int, parallel: int) -> bytes:
     data = secret.encode("utf-8", "surrogatepass")
-    return hashlib.scrypt(data, salt=salt, n=cost, r=block, p=parallel, dklen=32, maxmem=64 * 1024 * 1024)
+    try:
+        return hashlib.scrypt(data, salt=salt, n=cost, r=block, p=parallel, dklen=32, maxmem=64 * 1024 * 1024)
+    except ValueError as error:
+        if "malloc failure" in str(error):  # OpenSSL's text
+            raise MemoryError from error
+        raise
 
 
 def _to_base64(data: bytes) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from kilonova.embedded.identity import passwords
@@ -66,3 +68,9 @@ def test_a_secret_is_known_from_when_it_was_set(work: list[str]) -> None:
     assert verifier.matches("pw", hashed)
     assert not verifier.matches("no", hashed)
     assert work == ["pw", "no"]
+
+
+def test_a_hash_for_which_openssl_gets_no_memory_is_a_memory_error() -> None:
+    failure = ValueError("[digital envelope routines] malloc failure")
+    with mock.patch("hashlib.scrypt", side_effect=failure), pytest.raises(MemoryError):
+        passwords.hash_secret("secret")
