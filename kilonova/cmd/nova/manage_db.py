@@ -51,7 +51,7 @@ def _print_revision(arguments: argparse.Namespace, group: str) -> int:
     from kilonova.conf import database_urls
     from kilonova.sql import connectivity, migrate
 
-    database = database_urls.open_database(config_options.load(arguments), group)
+    database = database_urls.open_database(config_options.load_existing(arguments), group)
     try:
         connectivity.wait(database, arguments.wait, report=print_notice)
         with connectivity.translate_errors(database):

@@ -12,12 +12,10 @@ import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.operate import db_archive
 from kilonova.cmd.support import config_options, table_output
-from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
@@ -102,11 +100,7 @@ def show_versions(arguments: argparse.Namespace) -> int:
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.urls import mask_password
 
-    if not config_options.list_files(arguments) and not Path(config_options.load(arguments).state_path).exists():
-        raise BadConfiguration(
-            "No database is configured: name the deployment's file with --config-file."
-            " A cloud of `kilonova up` does not need this command, because each start upgrades its databases."
-        )
+    config_options.load_existing(arguments)
     rows = []
     for target in list_targets(arguments):
         known = migrate.list_revisions(target.revisions)

@@ -109,7 +109,7 @@ def _open_cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     from kilonova.db.schema_sync import require_api, require_cell
     from kilonova.sql import connectivity
 
-    conf = config_options.load(arguments)
+    conf = config_options.load_existing(arguments)
     api = database_urls.open_database(conf, "api_database")
     try:
         connectivity.wait(api, arguments.wait, report=config_options.print_notice)

@@ -40,6 +40,21 @@ def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
         raise BadConfiguration(str(error)) from error
 
 
+def load_existing(arguments: argparse.Namespace) -> Any:
+    """Load the configuration of a deployment that must exist already. Raises BadConfiguration.
+
+    Opening the default SQLite databases would create them, and so hide a forgotten --config-file.
+    """
+    conf = load(arguments)
+    has_url = conf.api_database.connection or conf.database.connection
+    if not (list_files(arguments) or has_url or Path(conf.state_path).exists()):
+        raise BadConfiguration(
+            "No database is configured: name the deployment's file with --config-file."
+            " A cloud of `kilonova up` has no such file, and each start upgrades its databases."
+        )
+    return conf
+
+
 def list_files(arguments: argparse.Namespace) -> list[Path]:
     """Return the configuration files given on the command line, or else the default file if it exists."""
     given = [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]

@@ -67,7 +67,7 @@ def run(action: Action, arguments: argparse.Namespace, *, program: str = "kilono
     from kilonova.db.schema_sync import require_api
     from kilonova.sql import connectivity
 
-    conf = config_options.load(arguments)
+    conf = config_options.load_existing(arguments)
     api = database_urls.open_database(conf, "api_database")
     try:
         connectivity.wait(api, arguments.wait, report=config_options.print_notice)
