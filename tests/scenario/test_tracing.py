@@ -53,7 +53,8 @@ def test_a_request_continues_the_trace_of_its_client(enable, tmp_path):
     assert (root.service, root.parent, root.attributes["http.route"]) == ("named", PARENT, "/servers")
     for name in ("boot: ", "scheduler/", "GET /allocation_candidates", "agent/", "command "):
         assert received.list_ancestors(received.find(good, name)[0])[-1] == root
-    assert "no_valid_host" in {span.attributes.get("error.type") for span in received.find(failed, "scheduler/")}
+    for name in ("scheduler/", "boot: schedule"):
+        assert "no_valid_host" in {span.attributes.get("error.type") for span in received.find(failed, name)}
     errors = [span for span in received.find(stop) if "error.type" in span.attributes]
     assert [span.name.split()[0] for span in errors] == ["command", "power:"]
     assert [span.parent for span in received.spans if span.name.startswith("GET /os-keypairs/{")] == [""]

@@ -37,7 +37,7 @@ from kilonova.compute.notifications import server_changes
 from kilonova.compute.servers import block_device_volumes, boot_volumes
 from kilonova.compute.servers.actions import CREATE
 from kilonova.compute.servers.create import BootParams
-from kilonova.core import clock, ids, states
+from kilonova.core import clock, ids, states, tracing
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.errors import NoValidHost
@@ -140,6 +140,7 @@ def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
     except NoValidHost as error:
         if (wait := late_heartbeats.wait_for_hosts(run, error)) is not None:
             return wait
+        tracing.record_error(error)  # the step itself succeeds, so that the next one stores the servers in cell0
         LOG.error("Failed to schedule instances %s: %s", ", ".join(unplaced), error.text)
         details = str(error.details.get("explanation", ""))
         return Done(BootState(placed, fault={"code": 500, "error": error.code, "text": error.text, "details": details}))
