@@ -10,18 +10,12 @@ from kilonova.bus.resource_reports import HostMetrics
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
+from kilonova.core.host_metrics import CPU_STATES, METRIC_NAMES
 from kilonova.virt.cpu_statistics import CpuStatistics, CpuTimes
 from kilonova.virt.driver import Driver, need, offers
 
 LOG = logging.getLogger(__name__)
 
-_STATES: Final = ("user", "kernel", "idle", "iowait")
-METRIC_NAMES: Final = (
-    "cpu.frequency",
-    *(f"cpu.{state}.time" for state in _STATES),
-    *(f"cpu.{state}.percent" for state in _STATES),
-    "cpu.percent",
-)
 _AT_BOOT: Final = CpuTimes(0, 0, 0, 0, 0)
 
 
@@ -62,9 +56,9 @@ class CpuMonitor:
 def _compute_values(before: CpuTimes, now: CpuTimes) -> tuple[int, ...]:
     """Return the values of `METRIC_NAMES`; empty if no CPU time has passed."""
     # Linux's count of iowait can decrease, and all counts do if the host reboots.
-    spent = {state: max(0, getattr(now, state) - getattr(before, state)) for state in _STATES}
+    spent = {state: max(0, getattr(now, state) - getattr(before, state)) for state in CPU_STATES}
     total = sum(spent.values())
     if not total:
         return ()
     percentages = (100 * time // total for time in (*spent.values(), total - spent["idle"]))
-    return (now.frequency, *(getattr(now, state) for state in _STATES), *percentages)
+    return (now.frequency, *(getattr(now, state) for state in CPU_STATES), *percentages)

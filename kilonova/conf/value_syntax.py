@@ -14,6 +14,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.conf.unsupported_options import LIBVIRT
+from kilonova.core.host_metrics import METRIC_NAMES
 from kilonova.core.instance_names import FIELDS, format_instance_name
 
 
@@ -65,6 +66,11 @@ def _is_limit(text: str) -> bool:
     return bool(re.fullmatch(f"servers|server_(metadata_items|key_pairs|groups|group_members|{files})", text))
 
 
+def _is_metric_weight(text: str) -> bool:
+    name, separator, _ = text.partition("=")
+    return not separator or name.strip() in METRIC_NAMES  # the scheduler's parser reports a missing or invalid ratio
+
+
 def _match(pattern: str) -> Callable[[str], object]:
     return lambda text: re.fullmatch(pattern, text)
 
@@ -94,6 +100,8 @@ SYNTAXES: Final = (
     Syntax(r"\w+\.valid_interfaces", _match(_INTERFACE), "public, internal or admin"),
     Syntax(r"cinder\.catalog_info", _match(f"[^:]*:[^:]*:({_INTERFACE})?"),
            "type:name:interface, with the interface publicURL, internalURL or adminURL"),
+    Syntax(r"metrics\.weight_setting", _is_metric_weight,
+           f"name=ratio, with one of the metrics that hosts report: {', '.join(METRIC_NAMES)}"),
     Syntax(r"compute\.image_type_exclude_list", _is_image_type, "a disk format such as qcow2 or raw"),
     Syntax(r"DEFAULT\.default_ephemeral_format", _match("ext[234]|xfs|vfat|ntfs"),
            "ext2, ext3, ext4, xfs, vfat or ntfs"),

@@ -109,6 +109,7 @@ class SimulatedDriver:
         self._settings = settings if hosts is None else replace(settings, hosts=hosts)
         self._hosts = dict.fromkeys(generate_host_names(self._settings.hosts, self._settings.prefix))
         self._faults = FaultPlan(self._settings.faults)
+        self._faults.warn_of_unknown_hosts(self._hosts)
         self._store = GuestStore(path, self._settings.synchronous)
         self._sources = sources
         self.quick = self._settings.delays.none

@@ -7,13 +7,16 @@ tried), and `~` selects GuestUnharmed (the guest is unchanged).
 
 from __future__ import annotations
 
+import logging
 import re
 import threading
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from kilonova.core.errors import Invalid, KilonovaError
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed
+
+LOG = logging.getLogger(__name__)
 
 COMMANDS = (
     "spawn", "destroy", "power", "rescue", "snapshot", "disk", "vif", "share", "order", "console",
@@ -63,6 +66,11 @@ class FaultPlan:
         self._faults = tuple(faults)
         self._counts = [0] * len(self._faults)
         self._lock = threading.Lock()
+
+    def warn_of_unknown_hosts(self, hosts: Collection[str]) -> None:
+        """Log the faults' hosts that are not among `hosts`. They are no error, because agents may share a file."""
+        if unknown := {fault.host for fault in self._faults if fault.host and fault.host not in hosts}:
+            LOG.warning("[simulated] faults names hosts that this agent does not have: %s", ", ".join(sorted(unknown)))
 
     def check(self, command: str, host: str) -> None:
         """Count a call, and raise GuestFailed, GuestAborted or GuestUnharmed if a fault is due."""

@@ -106,6 +106,7 @@ def test_an_entry_that_is_no_dictionary_is_reported_at_its_own_line(check):
         ("[DEFAULT]\nvcpu_pin_set = 0-99", "32-99, which the host lacks; guests get 0-31"),
         (f'[pci]\ndevice_spec = {{"vendor_id": "1af4"}}{GPU}{NUMA}', "matches no device"),
         ("[metrics]\nweight_setting = a", "weight_setting"),
+        ("[metrics]\nweight_setting = cpu.percent=-1, cpu.idle.precent=1", "item 2 is not"),
         ("[neutron]\nendpoint_override = 127.0.0.1:9696", "not a URL"),
         ("[api]\ncompute_link_prefix = compute.test", "not a URL"),
         ("[cors]\nallowed_origin = https://a.test, b.test", "item 2 is not"),

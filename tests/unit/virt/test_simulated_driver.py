@@ -228,6 +228,13 @@ def test_a_fault_may_be_for_one_host_and_may_be_final(tmp_path: Path) -> None:
         driver.start("sim-0002", guest())
 
 
+def test_a_fault_for_an_unknown_host_causes_a_warning(tmp_path: Path, caplog) -> None:
+    broken(tmp_path, "spawn@1:sim-0002")
+    assert not caplog.records
+    broken(tmp_path, "spawn@1:sim-2")
+    assert "does not have: sim-2" in caplog.text
+
+
 def test_a_fault_may_leave_the_guest_unharmed(tmp_path: Path) -> None:
     driver, spec = broken(tmp_path, "power@1~"), guest()
     driver.start(HOST, spec)
