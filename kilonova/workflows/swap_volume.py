@@ -40,6 +40,8 @@ class SwapState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 SwapRun = Run[SwapVolume, SwapState]
 
+COPY_S = 24 * 3600.0
+"""The timeout for copying the data."""
 _REPORTED_STATUSES = (None, "completing", "success", "error")  # migration statuses after a report
 
 
@@ -61,7 +63,7 @@ def swap_volume() -> Workflow[SwapVolume, SwapState]:
             Step(
                 "swap",
                 command(
-                    guest_swap_disk, build=_build_swap_request, host=_get_host, seconds=24 * 3600, done=store_attachment
+                    guest_swap_disk, build=_build_swap_request, host=_get_host, seconds=COPY_S, done=store_attachment
                 ),
                 NOTHING,
                 why="The guest writes to the old volume until all data are copied. After a failure it keeps it.",

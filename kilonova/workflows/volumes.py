@@ -17,12 +17,30 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
+from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
-from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
+from kilonova.workflows.engine.step import (
+    NOTHING,
+    TRIES,
+    Done,
+    Failure,
+    Outcome,
+    Parked,
+    Run,
+    Step,
+    Workflow,
+    Write,
+    declare,
+)
 from kilonova.workflows.steps import agent_commands, disks, unreleased_resources
+from kilonova.workflows.steps.preempt import wait_for_workflows
 from kilonova.workflows.steps.request_guard import require_response
+from kilonova.workflows.swap_volume import COPY_S
+
+_UNPLUG_S = 600.0
+_WAITED = "waited_s"
 
 
 class VolumeState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -85,9 +103,10 @@ def detach_volume() -> Workflow[VolumeParams, VolumeState]:
         (
             Step(
                 "unplug",
-                require_response(command(guest_device, build=_build_unplug_request, host=_get_host, seconds=600)),
+                require_response(unplug),
                 NOTHING,
-                why="The guest writes its last data before the volume service disconnects the volume.",
+                why="The guest writes its last data before the volume service disconnects the volume. If the volume is "
+                "being swapped, the step first waits for the end of the swap.",
             ),
             Step(
                 "disconnect",
@@ -127,6 +146,27 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
     return Done(VolumeState(attachment["id"], disks.to_disk(device, attachment)), write)
 
 
+def unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
+    """Wait for the volume's swap, if there is one, and remove the disk from the guest.
+
+    The wait is no step of its own, because running workflows store their position as a step index.
+    """
+    if run.params.after and _WAITED not in run.notes:
+        waiting = wait_for_workflows(lambda run: run.params.after, 2 * COPY_S)(api, run)
+        if isinstance(waiting, Parked):
+            return waiting
+        run.note(_WAITED, run.elapsed)
+    seconds = run.notes.get(_WAITED, 0.0) + _UNPLUG_S
+    return command(guest_device, build=_build_unplug_request, host=_get_host, seconds=seconds)(api, run)
+
+
+def _get_device(api: ApiContext, run: VolumeRun) -> BlockDevice:
+    """Return the block device to detach. A swap changes its attachment and connection_info."""
+    device = run.params.device
+    stored = block_devices.list_for_server(api.cells.database(run.database), run.subject) if run.params.after else []
+    return next((other for other in stored if other.uuid == device.uuid), device)
+
+
 def disconnect(api: ApiContext, run: VolumeRun) -> None:
     """Delete the attachment, if it exists."""
     block_device_volumes.detach(api, run.ctx, run.subject, run.params.device)
@@ -136,8 +176,8 @@ def _build_plug_request(_api: ApiContext, run: VolumeRun, ticket: CommandId) -> 
     return DeviceChange(ticket, run.state.disk, attach=True)
 
 
-def _build_unplug_request(_api: ApiContext, run: VolumeRun, ticket: CommandId) -> DeviceChange:
-    return DeviceChange(ticket, disks.to_disk(run.params.device), attach=False)
+def _build_unplug_request(api: ApiContext, run: VolumeRun, ticket: CommandId) -> DeviceChange:
+    return DeviceChange(ticket, disks.to_disk(_get_device(api, run)), attach=False)
 
 
 def _update_attachments(connection: Connection, uuid: str) -> None:
@@ -199,11 +239,12 @@ def on_detach_error(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write
     with suppress(KilonovaError):
         disconnect(api, run)
         return on_detach_done(api, run)
+    attachment = _get_device(api, run).attachment_id
 
     def write(connection: Connection) -> None:
         _delete_device(connection, run)
-        if run.params.device.attachment_id:
-            unreleased_resources.record(connection, run.subject, run.params.device.attachment_id)
+        if attachment:
+            unreleased_resources.record(connection, run.subject, attachment)
 
     return write
 

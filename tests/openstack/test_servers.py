@@ -59,6 +59,21 @@ def test_a_volume_keeps_its_bytes_through_extend_retype_and_detach(project):
     assert other.read(other.attach(volume)) == "second"
 
 
+def test_a_volume_that_is_detached_during_its_retype_keeps_its_bytes(project):
+    server, volume = project.boot(), project.new_volume(volume_type="one")
+    server.write(server.attach(volume), "kept")
+    retype = {"os-retype": {"new_type": "two", "migration_policy": "on-demand"}}
+    project.member.volume.post(f"/volumes/{volume}/action", retype)
+    actions = f"{server.path}/os-instance-actions"
+    wait_long(lambda: project.member.compute.get(actions)["instanceActions"][0]["action"] == "swap_volume")
+    assert project.volume(volume)["status"] == "retyping"
+
+    server.detach(volume)
+    project.await_volume(volume, status="available", volume_type="two")
+    assert_no_leftovers(project)
+    assert server.read(server.attach(volume)) == "kept"
+
+
 def test_a_snapshot_boots_with_the_bytes_of_its_server(project, server):
     image = server.snapshot(min_disk="1")
     assert project.member.image.get(f"/images/{image}")["min_disk"] == 1

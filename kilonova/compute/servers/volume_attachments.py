@@ -16,7 +16,7 @@ from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from kilonova.core.server import BlockDevice, Server
-from kilonova.db.queries import block_devices, servers
+from kilonova.db.queries import block_devices, journal, servers
 from kilonova.sql.connection import Connection
 
 _SHELVED = ("shelved", "shelved_offloaded")
@@ -72,10 +72,14 @@ class AttachmentUpdateInvalid(Invalid):
     code, message = "immutable_changed", "The attribute {name} of volume attachment {volume} cannot be changed."
 
 
-class VolumeParams(msgspec.Struct, frozen=True):
-    """Parameters of the workflows `attach_volume` and `detach_volume`."""
+class VolumeParams(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Parameters of the workflows `attach_volume` and `detach_volume`.
+
+    after: the ids of the volume's unfinished swaps, for which a detach waits.
+    """
 
     device: BlockDevice
+    after: tuple[str, ...] = ()
 
 
 def list_attachments(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
@@ -190,22 +194,38 @@ def _choose_device_name(requested: str | None, existing: list[BlockDevice]) -> s
 
 def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *, shelved_allowed: bool) -> None:
     """Start detaching a volume. The checks run in the same order as in Nova's API."""
-    server, _ = require_cell(found)
+    server, cell = require_cell(found)
     if server.vm_state in _SHELVED and not shelved_allowed:
         raise ShelvedServerUnsupported(action="detach_volume", server=server.uuid, state=server.vm_state)
     api.volumes.show(ctx, volume_id)
     device = get_attachment(api, found, volume_id)
     if device.boot_index == 0:
         raise DetachInvalid(volume=volume_id, why="it is the root device of the server")
-    params = VolumeParams(device)
-    call = begin_call(api, ctx, found, "detach-volume", lambda _connection: params)
+
+    def params(connection: Connection) -> VolumeParams:
+        servers.lock(connection, server.uuid)
+        swaps = list_workflows(api, connection, cell, server.uuid, device, "swap_volume")
+        # Cinder does not set a migrating volume to "detaching", so it would not refuse a second request.
+        if swaps and list_workflows(api, connection, cell, server.uuid, device, "detach_volume"):
+            raise DetachInvalid(volume=volume_id, why="it is being detached already")
+        return VolumeParams(device, swaps)
+
+    call = begin_call(api, ctx, found, "detach-volume", params)
     try:
         with call.guard():
             if server.host:  # the volumes of an offloaded server are only reserved
                 api.volumes.begin_detaching(ctx, volume_id)
     except VolumeUnusable as error:
         raise DetachInvalid(volume=volume_id, why=error.text) from None
-    call.proceed(params, remove=lambda: api.volumes.roll_detaching(ctx, volume_id))
+    call.proceed(call.get_params(VolumeParams), remove=lambda: api.volumes.roll_detaching(ctx, volume_id))
+
+
+def list_workflows(
+    api: ApiContext, connection: Connection, cell: str, server: str, device: BlockDevice, name: str
+) -> tuple[str, ...]:
+    """Return the ids of the unfinished workflows called `name` that work on a block device."""
+    live = journal.read_live_params(connection, api.database(cell)[1], server, name)
+    return tuple(workflow for workflow, params in live.items() if params["device"]["uuid"] == device.uuid)
 
 
 def update_attachment(api: ApiContext, found: FoundServer, volume_id: str, requested: dict[str, Any]) -> None:

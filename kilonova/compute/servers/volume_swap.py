@@ -20,6 +20,8 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.server import BlockDevice
+from kilonova.db.queries import block_devices, servers
+from kilonova.sql.connection import Connection
 
 _NOT_MIGRATING: Final = (None, "", "success", "error")
 
@@ -55,7 +57,7 @@ def swap(api: ApiContext, ctx: Context, found: FoundServer, old: str, new: str) 
 
     Raises VolumeNotFound, VolumeAttachmentNotFound, VolumeNotMigrating, SwapInvalid and the errors of `actions.check`.
     """
-    server, _ = require_cell(found)
+    server, cell = require_cell(found)
     old_volume = api.volumes.show(None, old)
     device = volume_attachments.get_attachment(api, found, old)
     if old_volume.get("migration_status") in _NOT_MIGRATING:
@@ -79,7 +81,15 @@ def swap(api: ApiContext, ctx: Context, found: FoundServer, old: str, new: str) 
         zone = get_host_zone(api, server.host) or server.availability_zone
         volume_zones.check(zone, new_volume["availability_zone"])
     new = new_volume["id"]  # the canonical form of the id
-    call = begin_call(api, ctx, found, "swap-volume", lambda _connection: SwapVolume(device, new))
+
+    def params(connection: Connection) -> SwapVolume:
+        servers.lock(connection, server.uuid)
+        detaching = volume_attachments.list_workflows(api, connection, cell, server.uuid, device, "detach_volume")
+        if detaching or all(other.uuid != device.uuid for other in block_devices.read(connection, server.uuid)):
+            raise SwapInvalid(new=new, volume=old, why="the old volume is being detached")
+        return SwapVolume(device, new)
+
+    call = begin_call(api, ctx, found, "swap-volume", params)
     try:
         with call.guard():
             attachment_id: str = api.volumes.create_attachment(None, new, server.uuid)["id"]

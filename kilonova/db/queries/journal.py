@@ -159,6 +159,13 @@ def list_live(connection: Connection, tables: JournalTables, subject: str) -> li
     return [WorkflowSummary(*row) for row in rows]
 
 
+def read_live_params(connection: Connection, tables: JournalTables, subject: str, name: str) -> dict[str, Any]:
+    """Return the stored parameters of a subject's unfinished workflows of one name, by workflow id."""
+    statement = get_statements(connection.dialect.name, tables).live_params
+    rows = connection.execute(statement, {"b_subject": subject, "b_name": name})
+    return {workflow: json.loads(params) for workflow, params in rows}
+
+
 def add_event(
     connection: Connection, tables: JournalTables, subject: str, name: str, key: str, payload: dict[str, Any]
 ) -> bool:

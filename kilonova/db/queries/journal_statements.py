@@ -41,6 +41,7 @@ class Statements:
     release_with: Any
     discard: Any
     live_of: Any
+    live_params: Any
     unfinished: Any
     add_event: Any
     event: Any
@@ -109,6 +110,9 @@ def _build_workflow_statements(dialect: str, tables: JournalTables, now: Any) ->
         "release_with": release.values(params=_bind("params")),
         "discard": w.delete().where(held),
         "live_of": of_subject.where(w.c.state.in_((*LIVE, HELD))),
+        "live_params": of_subject.with_only_columns(w.c.id, w.c.params).where(
+            w.c.state.in_((*LIVE, HELD)), w.c.name == _bind("b_name")
+        ),
         "unfinished": of_subject.where(w.c.state != "done"),
         "claim": claim.with_for_update(skip_locked=True) if dialect != "sqlite" else claim,
         "take": w.update()

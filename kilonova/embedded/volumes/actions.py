@@ -12,6 +12,7 @@ from kilonova.embedded.resource.definition import Caller, get_caller
 from kilonova.embedded.volumes import quotas
 from kilonova.embedded.volumes.api_conventions import ENTRIES, NAME, TEXT, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.attachments import (
+    MIGRATING,
     build_attachment,
     check_attachment_limit,
     check_unused,
@@ -93,7 +94,8 @@ def _unreserve(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
 def _begin_detaching(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
     if not attachments.find(c, {"volume_id": volume["id"], "status": "attached"}):
         raise InvalidInput(f"Invalid volume: volume {volume['id']} is not attached.")
-    _transition(c, volume, ("in-use",), status="detaching")
+    if volume["migration_status"] != MIGRATING:  # as in Cinder, which accepts the request and keeps the status
+        _transition(c, volume, ("in-use",), status="detaching")
 
 
 def _roll_detaching(c: Connection, caller: Caller, volume: Row, body: Any) -> None:

@@ -109,6 +109,8 @@ def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bo
     if failed:
         attachments.delete(c, {"volume_id": target})
         update_volume(c, key, migration_status=ERROR)
+        if not attachments.find(c, {"volume_id": key}):  # it was detached meanwhile
+            sync_volume_status(c, volume | {"migration_status": ERROR})
     else:
         attachments.delete(c, {"volume_id": key})
         attachments.update(c, {"volume_id": target}, {"volume_id": key})
