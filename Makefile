@@ -218,7 +218,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) $(TEST_PACKAGES) -c requirements/runtime.lock pyproject.toml -o requirements/test.lock
 	$(UV_COMPILE) $(TEST_PACKAGES) --group dev -c requirements/test.lock pyproject.toml -o requirements/dev.lock
 	$(UV_COMPILE) --extra libvirt -c requirements/runtime.lock pyproject.toml -o requirements/libvirt.lock
-	$(UV_COMPILE) --extra volumes -c requirements/dev.lock pyproject.toml -o requirements/volumes.lock
+	$(UV_COMPILE) --extra volumes --extra ports --extra keys -c requirements/dev.lock pyproject.toml -o requirements/volumes.lock
 	$(UV_COMPILE) --group client -o requirements/client.lock
 	$(UV_COMPILE) --group peers -o requirements/peers.lock
 	$(UV_COMPILE) --group openstack -o requirements/openstack.lock
