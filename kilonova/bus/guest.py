@@ -9,6 +9,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from kilonova.core.pci.mdev import MediatedDevice
 from kilonova.core.pci.requests import PciRequest
 
 Version = Literal["original", "copy"]
@@ -78,6 +79,8 @@ class Vif(msgspec.Struct, frozen=True, omit_defaults=True):
 
     vnic_type, vif_type, details and profile are the port's `binding:` attributes. `details` describes how it is plugged
     (bridge, OVS, VLAN), and `profile` names the host device that it uses.
+
+    pci_request: the kind of PCI function that an SR-IOV or vDPA port claims; None if an administrator has assigned one.
     """
 
     id: str
@@ -89,6 +92,12 @@ class Vif(msgspec.Struct, frozen=True, omit_defaults=True):
     details: dict[str, Any] = {}
     profile: dict[str, Any] = {}
     tag: str | None = None
+    pci_request: PciRequest | None = None
+
+    @property
+    def pci_slot(self) -> str:
+        """The address of the host's PCI function that the port uses; empty if it has none."""
+        return "" if self.vnic_type == "normal" else str(self.profile.get("pci_slot") or "").lower()
 
 
 class Share(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -127,6 +136,7 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     numa_topology: the NUMA cells that the agent claimed for the guest, serialized by `core.numa.serialization`.
     pci_devices: the addresses of the claimed PCI devices.
     unmanaged_pci_devices: those among them that stay bound to their host driver (`managed` is false).
+    mdevs: the claimed mediated devices, such as vGPUs. The driver creates those that do not exist.
     accelerators: the devices that Cyborg bound to the guest, with their attach handles.
     shares: the file shares to mount before the guest starts.
     existing: the guest has run before, so a missing root disk is an error and must not be recreated.
@@ -165,3 +175,4 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     unmanaged_pci_devices: tuple[str, ...] = ()
     strict: bool = False
     trusted_certs: tuple[str, ...] = ()
+    mdevs: tuple[MediatedDevice, ...] = ()

@@ -151,9 +151,8 @@ STOPPING: Final = (
         Unsupported(key, _LIBVIRT, "guests are placed without regard to the NUMA nodes of their networks")
         for key in ("neutron.physnets", "neutron_tunnel.numa_nodes")
     ),
-    Unsupported("devices.enabled_mdev_types", _LIBVIRT, "hosts offer no mediated devices, such as vGPUs"),
     Unsupported("libvirt.pmem_namespaces", _LIBVIRT, "hosts offer no persistent memory"),
-    Unsupported("libvirt.num_intel_tdx_guests", _LIBVIRT, "the memory of guests is not encrypted", *_one_of(0)),
+    Unsupported("libvirt.num_intel_tdx_guests", _LIBVIRT, "hosts do not offer Intel TDX", *_one_of(0)),
     Unsupported(
         "workarounds.unified_limits_count_pcpu_as_vcpu", _API, "dedicated CPUs count against class:PCPU",
         lambda value, conf: not value or _has_no_unified_limits(conf), "`false`; any without unified limits",

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from kilonova.bus.guest import GuestSpec
 from kilonova.core import aliases
 from kilonova.core.pci.devices import PciDevice
+from kilonova.core.pci.mdev import MdevCapacity, MediatedDevice
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +63,8 @@ class HostState:
 
     cells: the NUMA nodes; empty if unknown.
     devices: all PCI devices, whether or not guests may use them.
+    mdevs: the mediated devices that each parent device can have, for each type.
+    encrypted_guests: how many guests can have encrypted memory, by `hw:mem_encryption_model`.
 
     guest_overhead_mb: the hypervisor's memory overhead for one guest.
     overhead_mb: the overhead for all existing guests and one more, which is reserved in Placement.
@@ -76,6 +80,8 @@ class HostState:
     full: bool = False
     overhead_mb: int = 0
     guest_overhead_mb: int = 0
+    mdevs: tuple[MdevCapacity, ...] = ()
+    encrypted_guests: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,11 +99,20 @@ class DedicatedResources:
     """The host resources dedicated to one guest: its NUMA topology and PCI device addresses.
 
     numa_topology is serialized by `core.numa.serialization`.
+    pci_devices are those of the flavor's aliases, and port_devices those of the guest's ports.
     """
 
     server: str
     numa_topology: str
     pci_devices: tuple[str, ...]
+    port_devices: tuple[str, ...] = ()
+    mdevs: tuple[MediatedDevice, ...] = ()
+
+    @classmethod
+    def from_spec(cls, server: str, spec: GuestSpec) -> DedicatedResources | None:
+        """Return the resources that a guest's spec names, or None if it names none."""
+        held = spec.numa_topology, spec.pci_devices, tuple(filter(None, (v.pci_slot for v in spec.vifs))), spec.mdevs
+        return cls(server, *held) if any(held) else None
 
 
 aliases.install(globals())

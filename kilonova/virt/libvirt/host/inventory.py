@@ -55,11 +55,7 @@ def get_usage(host: Hypervisor) -> Usage:
 
 def list_dedicated_resources(host: Hypervisor) -> list[DedicatedResources]:
     """List the CPUs, memory pages and PCI devices that are dedicated to each guest."""
-    return [
-        DedicatedResources(name, spec.numa_topology, spec.pci_devices)
-        for name, spec in _read_specs(host).items()
-        if spec.numa_topology or spec.pci_devices
-    ]
+    return [held for name, spec in _read_specs(host).items() if (held := DedicatedResources.from_spec(name, spec))]
 
 
 def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:
