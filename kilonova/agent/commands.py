@@ -41,6 +41,7 @@ from kilonova.virt.driver import (
     GuestState,
     GuestUnharmed,
     Inventory,
+    Keep,
     Lifecycle,
     NotInDriver,
     Rescue,
@@ -53,6 +54,7 @@ from kilonova.virt.driver import (
     offers,
     silent_hosts,
 )
+from kilonova.virt.guest_specs import Choices
 from kilonova.virt.shared_storage import check_shared_storage
 
 Result = dict[str, Any]
@@ -100,14 +102,15 @@ class Command:
 def spawn(driver: Driver, claims: Claims, request: guest_commands.Spawn) -> Result:
     """Create and start a guest. Return `power_state`, and `numa_topology` and `pci_devices` if it has any.
 
-    The result has `config_drive` if the host has added one. Raises InvalidSharedStorage.
+    The result has the host's `choices`, and `config_drive` if the host has added one. Raises InvalidSharedStorage.
     """
     host = request.ticket.host
     if request.on_shared_storage is not None:
         check_shared_storage(driver, host, request.guest.uuid, expected=request.on_shared_storage)
     requested = guest_checks.prepare_new(driver, claims.settings, request.guest) if request.first else request.guest
     if request.replace and _exists(driver, host, request.guest.uuid):
-        need(driver, Lifecycle).remove(host, request.guest.uuid, ())
+        keep: Keep = "pool" if request.guest.kept_pool else "nothing"
+        need(driver, Lifecycle).remove(host, request.guest.uuid, (), keep=keep)
     with (
         claims.memory.claim(host, requested),
         claims.claim(host, requested, request.limits, request.devices_from) as guest,
@@ -115,7 +118,7 @@ def spawn(driver: Driver, claims: Claims, request: guest_commands.Spawn) -> Resu
         _mount_shares(driver, host, guest)
         started = need(driver, Lifecycle).start(host, guest, paused=request.paused)
     added = {"config_drive": True} if guest.config_drive != request.guest.config_drive else {}
-    return _build_spawn_result(started, guest) | added
+    return _build_spawn_result(driver, host, started, guest) | added
 
 
 def _exists(driver: Driver, host: str, server: str) -> bool:
@@ -126,8 +129,16 @@ def _exists(driver: Driver, host: str, server: str) -> bool:
     return True
 
 
-def _build_spawn_result(started: GuestState, guest: GuestSpec) -> Result:
+def _get_choices(driver: Driver, host: str, server: str) -> dict[str, str]:
+    with suppress(GuestNotFound):
+        return dict(need(driver, Choices).choices(host, server)) if offers(driver, Choices) else {}
+    return {}
+
+
+def _build_spawn_result(driver: Driver, host: str, started: GuestState, guest: GuestSpec) -> Result:
     result = _build_state_result(started)
+    if choices := _get_choices(driver, host, guest.uuid):
+        result["choices"] = choices
     if guest.numa_topology:
         result["numa_topology"] = guest.numa_topology
     if guest.pci_devices:
@@ -200,7 +211,7 @@ def rebuild(driver: Driver, claims: Claims, request: guest_commands.Rebuild) -> 
             started = lifecycle.start(host, guest, paused=request.paused)
         except GuestUnharmed as error:  # it has lost its disk all the same
             raise GuestFailed(reason=error.text) from error
-    return _build_spawn_result(started, guest)
+    return _build_spawn_result(driver, host, started, guest)
 
 
 def rescue(driver: Driver, claims: Claims, request: guest_commands.Rescue) -> Result:
@@ -248,7 +259,7 @@ def unpack(driver: Driver, claims: Claims, request: guest_commands.FinishMigrati
         if request.start:
             _mount_shares(driver, host, guest)
             lifecycle.start(host, guest, paused=True)
-    return _build_spawn_result(lifecycle.guest(host, guest.uuid), guest)
+    return _build_spawn_result(driver, host, lifecycle.guest(host, guest.uuid), guest)
 
 
 def activate(driver: Driver, claims: Claims, request: guest_commands.ActivateGuestVersion) -> Result:
@@ -395,7 +406,12 @@ def list_guests(driver: Driver, request: ListGuests, handled: Callable[[Collecti
     last_workflows = handled([guest.server for _, guest in listed])
     guests = tuple(
         Guest(
-            guest.server, host, guest.power_state, guest.server in last_workflows, last_workflows.get(guest.server, 0)
+            guest.server,
+            host,
+            guest.power_state,
+            guest.server in last_workflows,
+            last_workflows.get(guest.server, 0),
+            _get_choices(driver, host, guest.server) if request.choices else {},
         )
         for host, guest in listed
     )

@@ -299,9 +299,10 @@ class SetAdminPassword(msgspec.Struct, frozen=True):
 
 
 class ListGuests(msgspec.Struct, frozen=True):
-    """A request to list the guests on the given hosts."""
+    """A request to list the guests on the given hosts. choices: fill in `Guest.choices`."""
 
     hosts: tuple[str, ...]
+    choices: bool = False
 
 
 class Guest(msgspec.Struct, frozen=True):
@@ -310,6 +311,7 @@ class Guest(msgspec.Struct, frozen=True):
     power_state: a `core.states` number.
     made: whether the agent created the guest.
     last_workflow: a number that changes whenever a new workflow sends the agent a command for this server.
+    choices: what its host has chosen for it (`virt.guest_specs.Choices`), if the request asks for that.
 
     A request to remove or stop the guest repeats `last_workflow`. The agent ignores the request if the number has
     changed, because the server may have been migrated to this host meanwhile.
@@ -320,6 +322,7 @@ class Guest(msgspec.Struct, frozen=True):
     power_state: int = 0
     made: bool = False
     last_workflow: int | None = None
+    choices: dict[str, str] = {}
 
 
 class Guests(msgspec.Struct, frozen=True):

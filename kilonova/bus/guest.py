@@ -144,6 +144,11 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
         drive.
     strict: every setting must be applied or refused; see `Server.strict_hardware`.
     trusted_certs: the certificates against which the image must be verified. Set only for a build or a rebuild.
+    instance_name: the name that the API shows as `OS-EXT-SRV-ATTR:instance_name`; empty if it is about to change.
+    user_name, project_name: the names of the owner when the server was created; empty if unknown.
+    disk_pool: the storage pool that has the guest's local disks; empty if they are files on its host.
+    replaces_disks: the guest gets new local disks, so those of an earlier guest in a storage pool must not be used.
+    temporary_image: the image is deleted when the guest runs, so its root disk must not depend on the image service.
     """
 
     uuid: str
@@ -176,3 +181,14 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     strict: bool = False
     trusted_certs: tuple[str, ...] = ()
     mdevs: tuple[MediatedDevice, ...] = ()
+    instance_name: str = ""
+    user_name: str = ""
+    project_name: str = ""
+    disk_pool: str = ""
+    replaces_disks: bool = False
+    temporary_image: bool = False
+
+    @property
+    def kept_pool(self) -> str:
+        """The storage pool in which the guest's local disks must already exist; empty if there is none."""
+        return "" if self.replaces_disks else self.disk_pool

@@ -48,6 +48,12 @@ class Images(Protocol):
 
     def download(self, image: str) -> Iterator[bytes]: ...
 
+    def list_locations(self, image: str) -> list[str]: ...
+
+    def add_location(self, image: str, url: str) -> None: ...
+
+    def copy_to_store(self, image: str, store: str) -> None: ...
+
 
 class HttpImages:
     """The image service over its REST API. The endpoint is the root of the service, without `/v2`."""
@@ -89,6 +95,9 @@ class HttpImages:
         """Set and remove properties. Raises ImageNotFound, and RemoteForbidden for a protected property."""
         patch: list[Doc] = [{"op": "add", "path": _to_json_pointer(key), "value": changes[key]} for key in changes]
         patch += [{"op": "remove", "path": _to_json_pointer(key)} for key in remove]
+        return self._patch(image, patch)
+
+    def _patch(self, image: str, patch: list[Doc]) -> Doc:
         response = self._rest.request(
             "PATCH",
             f"/v2/images/{quote_segment(image)}",
@@ -132,7 +141,31 @@ class HttpImages:
             raise to_exception("image", Response(status, headers, b"".join(chunks)), _IMAGE, image=image)
         return chunks
 
+    def list_locations(self, image: str) -> list[str]:
+        """Return the URLs of an image's data in Glance's stores. This needs the role service, and Glance 29."""
+        response = self._rest.request("GET", f"/v2/images/{quote_segment(image)}/locations")
+        return [] if response.status in _NO_LOCATION_API else [row["url"] for row in self._rest.expect(response)]
 
+    def add_location(self, image: str, url: str) -> None:
+        """Give an image data that is already in a store. Glance may activate the image only after the response.
+
+        Raises ImageNotFound, ImageConflict, RemoteForbidden or RemoteInvalid.
+        """
+        path = f"/v2/images/{quote_segment(image)}"
+        response = self._rest.request("POST", f"{path}/locations", json={"url": url})
+        if response.status in _NO_LOCATION_API:  # the older way needs Glance's show_multiple_locations
+            self._patch(image, [{"op": "add", "path": "/locations/-", "value": {"url": url, "metadata": {}}}])
+        else:
+            self._rest.expect(response, {409: ImageConflict}, image=image)
+
+    def copy_to_store(self, image: str, store: str) -> None:
+        """Start to copy an image to another store. Raises ImageConflict, RemoteForbidden or RemoteInvalid."""
+        body = {"method": {"name": "copy-image"}, "stores": [store]}
+        path = f"/v2/images/{quote_segment(image)}/import"
+        self._rest.call("POST", path, json=body, errors={404: ImageNotFound, 409: ImageConflict}, image=image)
+
+
+_NO_LOCATION_API = (403, 404, 405)
 _IMAGE = {404: ImageNotFound, 403: ImageNotFound}
 _UPLOAD = {404: ImageNotFound, 409: ImageConflict, 410: ImageNotFound, 415: RemoteInvalid}
 

@@ -22,7 +22,7 @@ LOG = logging.getLogger(__name__)
 T = TypeVar("T")
 
 NOT_INSTALLED: Final = "the host lacks the libraries castellan and cursive (the extra `keys`)"
-NO_TOKEN: Final = "the operation has no user's token, because no user started it or [DEFAULT] password_keys is not set"  # noqa: S105
+NO_TOKEN: Final = "the operation has no user's token, because no user started it or [DEFAULT] password_keys is not set"
 
 _TIMEOUT: Final = 60.0
 

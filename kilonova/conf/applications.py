@@ -19,6 +19,7 @@ from kilonova.conf import (
     filter_scheduler,
     http_server,
     libvirt,
+    libvirt_disks,
     libvirt_migration,
     live_migration,
     middleware,
@@ -47,7 +48,7 @@ _SHARED: Options = {
 
 COMPUTE: Options = {
     **_SHARED,
-    "DEFAULT": (*default.OPTS, *periodic_tasks.OPTS, *libvirt.DEFAULT, *live_migration.DEFAULT),
+    "DEFAULT": (*default.OPTS, *periodic_tasks.OPTS, *libvirt.DEFAULT, *libvirt_disks.DEFAULT, *live_migration.DEFAULT),
     "api": api.OPTS,
     "api_database": database.OPTS,
     "application_credential": application_credential.OPTS,
@@ -66,7 +67,7 @@ COMPUTE: Options = {
     "image_cache": libvirt.IMAGE_CACHE,
     "ironic": service_clients.IRONIC,
     "keystone": service_clients.KEYSTONE,
-    "libvirt": (*libvirt.OPTS, *libvirt_migration.OPTS, *live_migration.LIBVIRT),
+    "libvirt": (*libvirt.OPTS, *libvirt_disks.OPTS, *libvirt_migration.OPTS, *live_migration.LIBVIRT),
     "manila": service_clients.MANILA,
     "metrics": filter_scheduler.METRICS,
     "mks": consoles.MKS,
@@ -83,7 +84,7 @@ COMPUTE: Options = {
     "spice": consoles.SPICE,
     "vendordata_dynamic_auth": service_clients.VENDORDATA_DYNAMIC_AUTH,
     "vnc": consoles.VNC,
-    "workarounds": filter_scheduler.WORKAROUNDS,
+    "workarounds": (*filter_scheduler.WORKAROUNDS, *libvirt_disks.WORKAROUNDS),
 }
 
 PLACEMENT: Options = {

@@ -61,8 +61,6 @@ OPTS = (
     ),
     cfg.BoolOpt("volume_use_multipath", default=False, help="Use multipath for iSCSI, FC and NVMe volumes."),
     cfg.IntOpt("num_volume_scan_tries", default=5, help="Number of times os-brick scans for a volume's device."),
-    cfg.StrOpt("rbd_user", help="Ceph user for volumes whose connection names none."),
-    cfg.StrOpt("rbd_secret_uuid", help="UUID of the libvirt secret that holds the Ceph key of rbd_user."),
     cfg.StrOpt("nfs_mount_point_base", default="$state_path/mnt", help="Directory for NFS volume and share mounts."),
     cfg.StrOpt("nfs_mount_options", help="Mount options for NFS volumes and shares."),
     cfg.ListOpt("ceph_mount_options", help="Mount options for CephFS shares."),

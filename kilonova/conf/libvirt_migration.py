@@ -8,7 +8,7 @@ OPTS = (
     cfg.StrOpt(
         "snapshot_image_format",
         choices=["raw", "qcow2", "vmdk", "vdi"],
-        help="Disk format of server snapshots; unset means qcow2.",
+        help="Disk format of server snapshots; unset means qcow2, but raw for disks in Ceph.",
     ),
     cfg.BoolOpt("snapshot_compression", default=False, help="Compress server snapshots whose format is qcow2."),
     cfg.StrOpt(

@@ -106,7 +106,8 @@ HARMLESS: Final[Mapping[str, str]] = {
     "Kilonova always does what it enables": """
         quota: recheck_quota
         placement_database: sync_on_startup
-        workarounds: enable_numa_live_migration optimize_for_wide_provider_trees""",
+        workarounds: enable_numa_live_migration ensure_libvirt_rbd_instance_dir_cleanup
+            optimize_for_wide_provider_trees""",
     "the metadata service finds the cell of each server": "api: local_metadata_per_cell",
     "guests see the same disks, however the host caches their images": """
         DEFAULT: force_raw_images
@@ -124,10 +125,10 @@ HARMLESS: Final[Mapping[str, str]] = {
         api: neutron_default_project_id
         ephemeral_storage_encryption: cipher default_format key_size
         glance: enable_certificate_validation default_trusted_certificate_ids
-        libvirt: images_rbd_* images_volume_group sparse_logical_volumes volume_clear volume_clear_size rbd_connect_*
-            rbd_destroy_* cpu_power_management_strategy cpu_power_governor_*
+        libvirt: images_volume_group sparse_logical_volumes volume_clear volume_clear_size
+            cpu_power_management_strategy cpu_power_governor_*
         vnc: vencrypt_*
-        workarounds: ensure_libvirt_rbd_instance_dir_cleanup never_download_image_if_on_rbd qemu_monitor_announce_self_*
+        workarounds: qemu_monitor_announce_self_*
         mdev_* vgpu_* neutron_physnet_*: *
         oslo_middleware_tracing: insecure otlp_* sampling_rate service_name
         profiler: connection_string hmac_keys trace_* es_* socket_timeout sentinel_service_name filter_error_trace""",

@@ -68,12 +68,14 @@ def _list_client_rows() -> list[Unsupported]:
 
 _DATABASE_USERS: Final = {"api_database": _CONTROL, "database": _CONTROL, "placement_database": ("placement",)}
 _NO_INJECTION: Final = "hosts never write into the file systems of guests"
-_QCOW2: Final = "local disks are always qcow2 files in instances_path"
 _PLAIN_CONSOLES: Final = "traffic between the console proxy and the hypervisors is not encrypted"
 
 STOPPING: Final = (
     # Where data lives
-    Unsupported("libvirt.images_type", _LIBVIRT, _QCOW2, *_one_of("default", "qcow2", "raw", "flat")),
+    Unsupported(
+        "libvirt.images_type", _LIBVIRT, "local disks are files or RBD images",
+        *_one_of("default", "qcow2", "raw", "flat", "rbd"),
+    ),
     Unsupported("libvirt.file_backed_memory", _LIBVIRT, "the memory of guests is in the host's RAM"),
     Unsupported(
         "DEFAULT.my_block_storage_ip", _LIBVIRT, "hosts give Cinder the address in my_ip",
@@ -160,8 +162,6 @@ STOPPING: Final = (
 )  # fmt: skip
 
 WARNING: Final = (
-    Unsupported("libvirt.images_type", _LIBVIRT, _QCOW2, *_one_of("default", "qcow2")),
-    Unsupported("DEFAULT.use_cow_images", _LIBVIRT, _QCOW2),
     Unsupported("DEFAULT.preallocate_images", _LIBVIRT, "disk files grow as guests write"),
     Unsupported("image_cache.subdirectory_name", _LIBVIRT, "the image cache is in _base"),
     Unsupported(

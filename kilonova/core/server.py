@@ -12,6 +12,10 @@ from kilonova.core import states
 
 STRICT_HARDWARE: Final = "strict_hardware"
 """The key of `system_metadata` that is set on new servers: see `Server.strict_hardware`."""
+DISK_POOL: Final = "disk_pool"
+"""The key of `system_metadata` that names the storage pool with the server's local disks, if they are in one."""
+OWNER_USER_NAME: Final = "owner_user_name"
+OWNER_PROJECT_NAME: Final = "owner_project_name"
 
 
 class Server(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,8 +25,11 @@ T = TypeVar("T")
 
 PowerTarget = Literal["running", "paused", "suspended", "shutdown", "reboot-soft"]
 Device = Disk | Vif
-Keep = Literal["nothing", "root", "ephemeral", "all"]
-"""Which local disks to preserve when a guest is removed: none, the root disk, ephemeral disks and swap, or all."""
+Keep = Literal["nothing", "root", "ephemeral", "all", "pool"]
+"""Which local disks to preserve when a guest is removed: none, the root disk, ephemeral disks and swap, or all.
+
+"pool" preserves those in a storage pool. Only a driver that has reported a `disk_pool` gets it.
+"""
 
 
 class HostUnknown(NotFound):

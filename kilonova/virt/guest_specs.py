@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final, Protocol, runtime_checkable
 
 from kilonova.bus.guest import GuestSpec
@@ -25,6 +26,19 @@ class Validation(Protocol):
 
     def validate(self, host: str, guest: GuestSpec) -> None:
         """Raise GuestAborted or GuestFailed if `Lifecycle.start` would refuse the spec. Changes nothing."""
+        ...
+
+
+@runtime_checkable
+class Choices(Protocol):
+    """Driver protocol to report what a host has chosen for a guest, so that all later hosts do the same."""
+
+    def choices(self, host: str, server: str) -> Mapping[str, str]:
+        """Return the choices that the guest's spec does not state, as keys of its server's system metadata.
+
+        A key `image_NAME` becomes an image property of later specs, and `disk_pool` their field of that name. Raises
+        GuestNotFound.
+        """
         ...
 
 

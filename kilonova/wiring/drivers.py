@@ -33,10 +33,10 @@ def _create_simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
     return SimulatedDriver(str(directory / "guests.db"), settings=SimulatedSettings.from_conf(conf), sources=sources)
 
 
-def _create_libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
+def _create_libvirt(conf: Any, directory: Path, sources: Sources) -> Driver:
     """Create the libvirt driver for this host's system libvirtd."""
     from kilonova.virt.libvirt.driver import LibvirtDriver
-    from kilonova.virt.libvirt.host import python_binding
+    from kilonova.virt.libvirt.host import compute_id, python_binding
     from kilonova.virt.libvirt.host.connection import Connection
     from kilonova.virt.libvirt.host.hypervisor import Hypervisor
     from kilonova.virt.libvirt.settings import LibvirtSettings
@@ -52,6 +52,7 @@ def _create_libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
         settings=settings,
         sources=sources,
         instances_path=Path(settings.instances_path),
+        node_uuid=compute_id.load(conf.host, directory, conf.config_file or ()),
         peer_uri=settings.get_peer_uri(address),
         address=address,
     )

@@ -144,7 +144,7 @@ def build_guest_spec(api: ApiContext, run: RebuildRun) -> GuestSpec:
     server = get_server(api, run)
     server = msgspec.structs.replace(server, **get_image_columns(server, params.image))
     guest = guest_spec.with_root_image(guest, Image(server.image_ref, server.image_properties))
-    return msgspec.structs.replace(guest, config_drive=server.config_drive)
+    return msgspec.structs.replace(guest, config_drive=server.config_drive, replaces_disks=True)
 
 
 def _on_guest_rebuilt(api: ApiContext, run: RebuildRun, result: dict[str, Any]) -> Done[Any]:
@@ -155,6 +155,7 @@ def _on_guest_rebuilt(api: ApiContext, run: RebuildRun, result: dict[str, Any]) 
         store(connection)
         if topology:
             servers.set_topology(connection, run.subject, topology)
+        guest_spec.store_choices(connection, run.subject, result.get("choices"))
 
     return Done(write=write)
 

@@ -36,7 +36,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
-from kilonova.core.server import STRICT_HARDWARE, BlockDevice, Server, ServerExtra
+from kilonova.core.server import OWNER_PROJECT_NAME, OWNER_USER_NAME, STRICT_HARDWARE, BlockDevice, Server, ServerExtra
 from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries import journal
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
@@ -298,7 +298,8 @@ def _build_template(
         auto_disk_config=_get_auto_disk_config(request, properties),
         metadata=request.metadata,
         system_metadata=images.build_system_metadata(image)
-        | {"boot_roles": ",".join(ctx.roles or ()), STRICT_HARDWARE: "true"},
+        | {"boot_roles": ",".join(ctx.roles or ()), STRICT_HARDWARE: "true"}
+        | {OWNER_USER_NAME: ctx.user_name or "", OWNER_PROJECT_NAME: ctx.project_name or ""},
         flavor=msgspec.to_builtins(flavor),
         security_groups=list(request.security_groups),
         created_at=clock.utcnow(),

@@ -14,7 +14,8 @@ only log the guests of deleted servers instead.
 A guest whose server is in no database is kept, because the databases may be older than the guest. An operator can have
 it removed if the agent created it.
 
-`guest_power` repairs servers whose guest is missing or in another power state.
+`guest_power` repairs servers whose guest is missing or in another power state. After a restart or a run with
+differences, `guest_choices` stores the hardware of guests.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.migration_setup import ChangeCell
-from kilonova.conductor.reconcilers import guest_power, stray_guests
+from kilonova.conductor.reconcilers import guest_choices, guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S, find_idle_servers
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
@@ -60,11 +61,11 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
             if up and not _is_check_due(api, state, agent):
                 continue
-            state.facts.pop(agent.id, None)
+            checked_epoch, _ = state.facts.pop(agent.id, (None, 0.0))
             if not up:
                 continue
             try:
-                findings = list(_compare(api, cell, agent))
+                findings = list(_compare(api, cell, agent, choices=checked_epoch != agent.epoch))
             except KilonovaError as error:
                 text = f"Agent {agent.id} could not be asked for its guests: {error.text}"
                 yield Finding(f"silent {agent.id}", text, None, grace=0, routine=True)
@@ -80,12 +81,13 @@ def _is_check_due(api: ApiContext, state: ReconcilerState, agent: Agent) -> bool
     return bool(epoch != agent.epoch or (interval >= 0 and clock.monotonic() - checked_at >= interval))
 
 
-def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
+def _compare(api: ApiContext, cell: Cell, agent: Agent, *, choices: bool) -> Iterator[Finding]:
     """Compare the guests that an agent runs with the servers in the cell's database."""
     for hosts in _batch_hosts(cell, agent):
-        response = api.bus.call(list_guests, ListGuests(hosts), to=agent.id)
+        response = api.bus.call(list_guests, ListGuests(hosts, choices), to=agent.id)
         yield from _find_orphans(api, cell, agent, response)
         yield from guest_power.find_differences(api, cell, response, partial(_stop, api, agent))
+        yield from guest_choices.find_missing(cell, response)
 
 
 def _batch_hosts(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:

@@ -14,20 +14,21 @@ from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorUnreachable
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import consoles, devices, diagnostics, guest_agent, lifecycle, power, rescue
+from kilonova.virt.libvirt.guest import choices, consoles, devices, diagnostics, guest_agent, lifecycle, power, rescue
 from kilonova.virt.libvirt.host import inventory, nova_domains, orphans, resources
 from kilonova.virt.libvirt.host.events import Watcher
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.migration import cold, live, live_monitor
 from kilonova.virt.libvirt.storage import (
+    disk_backends,
     image_cache,
     image_cache_records,
     shares,
-    snapshots,
     volume_extend_swap,
     volume_snapshots,
     volumes,
 )
+from kilonova.virt.libvirt.storage.ceph import capacity, rbd_snapshots
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -85,6 +86,8 @@ class LibvirtDriver:
                 directory.mkdir(parents=True, exist_ok=True)
             _wrap_call(image_cache_records.add_legacy_files)(self, host.name)
             _wrap_call(orphans.sweep)(self, host.name)
+            capacity.watch(host, self._closed)
+            rbd_snapshots.finish_interrupted(host)
             threads.start(f"image-cache-{host.name}", partial(image_cache.run_cleanup_loop, host, self._closed))
 
     def hypervisor(self, host: str) -> Hypervisor:
@@ -160,6 +163,7 @@ class LibvirtDriver:
     power = _wrap_change(power.power)
     guest = _wrap_call(inventory.get_guest)
     spec = _wrap_call(inventory.get_spec)
+    choices = _wrap_call(choices.get_choices)
     guests = _wrap_call(inventory.list_guests)
 
     attach = _wrap_change(devices.attach)
@@ -177,7 +181,7 @@ class LibvirtDriver:
     unrescue = _wrap_change(rescue.unrescue)
     rescue = _wrap_change(rescue.rescue)
 
-    snapshot = _wrap_call(snapshots.snapshot)
+    snapshot = _wrap_call(disk_backends.snapshot)
 
     pack = _wrap_change(cold.pack)
     unpack = _wrap_change(cold.unpack)

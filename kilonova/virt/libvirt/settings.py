@@ -49,6 +49,18 @@ class LibvirtSettings:
     tb_cache_size: int = option("libvirt.tb_cache_size", default=64)
     swtpm_enabled: bool = option("libvirt.swtpm_enabled")
 
+    images_type: str = option("libvirt.images_type")
+    use_cow_images: bool = option("DEFAULT.use_cow_images")
+    images_rbd_pool: str = option("libvirt.images_rbd_pool")
+    images_rbd_ceph_conf: str = option("libvirt.images_rbd_ceph_conf")
+    glance_store: str = option("libvirt.images_rbd_glance_store_name")
+    glance_copy_interval: int = option("libvirt.images_rbd_glance_copy_poll_interval")
+    glance_copy_timeout: int = option("libvirt.images_rbd_glance_copy_timeout")
+    never_download_image_if_on_rbd: bool = option("workarounds.never_download_image_if_on_rbd")
+    rbd_connect_timeout: int = option("libvirt.rbd_connect_timeout")
+    rbd_destroy_retries: int = option("libvirt.rbd_destroy_volume_retries")
+    rbd_destroy_interval: int = option("libvirt.rbd_destroy_volume_retry_interval")
+
     snapshot_image_format: str | None = option("libvirt.snapshot_image_format")
     snapshot_compression: bool = option("libvirt.snapshot_compression")
     remote_filesystem_transport: str = option("libvirt.remote_filesystem_transport")
@@ -77,6 +89,10 @@ class LibvirtSettings:
     def __post_init__(self) -> None:
         if self.virt_type not in ("kvm", "qemu"):
             raise ConfigError(f"[libvirt] virt_type = {self.virt_type} is not supported: choose kvm or qemu.")
+        if self.images_type in ("lvm", "ploop"):
+            raise ConfigError(f"[libvirt] images_type = {self.images_type} is not supported: choose qcow2, raw or rbd.")
+        if self.uses_ceph and bool(self.rbd_user) != bool(self.rbd_secret_uuid):
+            raise ConfigError("[libvirt] images_type = rbd needs both rbd_user and rbd_secret_uuid, or neither.")
         if self.emulated and not self.tb_cache_size:
             raise ConfigError("[libvirt] tb_cache_size must not be 0, because it counts towards the memory of guests.")
         if (self.cpu_mode == "custom") != bool(self.cpu_models):
@@ -93,6 +109,11 @@ class LibvirtSettings:
     def emulated(self) -> bool:
         """Whether QEMU emulates the CPUs of guests."""
         return self.virt_type == "qemu"
+
+    @property
+    def uses_ceph(self) -> bool:
+        """Whether the local disks of new guests are in Ceph."""
+        return self.images_type == "rbd"
 
     def get_peer_uri(self, address: str) -> str:
         """Return the libvirt URI that other hosts use to reach this host at `address`."""

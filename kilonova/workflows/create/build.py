@@ -44,7 +44,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import accelerators, agent_commands, ports, user_token, vif_plugging
-from kilonova.workflows.steps.guest_spec import build_guest
+from kilonova.workflows.steps.guest_spec import build_guest, store_choices
 
 
 @declare
@@ -225,7 +225,7 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> S
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     vifs = run.state.vifs
     network_info.load_floating_ips(api, run.database, run.subject, vifs)
-    guest = build_guest(server, extra, vifs, run.state.disks, _decrypt_password(api, run))
+    guest = build_guest(api, server, extra, vifs, run.state.disks, _decrypt_password(api, run))
     selection = _get_selection(run)
     if extra.trusted_certs and server.strict_hardware:
         guest = msgspec.structs.replace(guest, trusted_certs=tuple(extra.trusted_certs))
@@ -257,7 +257,7 @@ def _decrypt_password(api: ApiContext, run: BuildRun) -> str | None:
 
 
 def _store_result(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[BuildState]:
-    """Store what the host has given the guest: NUMA cells, PCI devices, and a config drive that was not requested."""
+    """Store what the host has given the guest: NUMA cells, PCI devices, hardware defaults and a config drive."""
     topology, added_drive = result.get("numa_topology"), result.get("config_drive")
 
     def write(connection: Connection) -> None:
@@ -265,8 +265,9 @@ def _store_result(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Do
             servers.set_topology(connection, run.subject, topology)
         if added_drive:
             _update_server(connection, run.subject, {"config_drive": True})
+        store_choices(connection, run.subject, result.get("choices"))
 
-    return Done(write=write) if topology or added_drive else Done()
+    return Done(write=write) if topology or added_drive or "choices" in result else Done()
 
 
 def _get_host(run: BuildRun) -> str:

@@ -13,6 +13,7 @@ import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_destroy, guest_power, guest_spawn
+from kilonova.compute import hosts
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import block_device_volumes
@@ -36,7 +37,7 @@ from kilonova.workflows.moves.state import (
 )
 from kilonova.workflows.moves.sync_services import sync_if_fenced, sync_volumes
 from kilonova.workflows.steps import accelerators, agent_commands, disks, vif_plugging
-from kilonova.workflows.steps.guest_spec import build_guest, get_server, with_root_image
+from kilonova.workflows.steps.guest_spec import build_guest, get_server, store_choices, with_root_image
 from kilonova.workflows.steps.preempt import is_overridden
 
 LOG = logging.getLogger(__name__)
@@ -58,7 +59,10 @@ def build_destination_guest(api: ApiContext, run: MoveRun) -> GuestSpec:
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     extra = msgspec.structs.replace(extra, pci_requests=get_destination(run).pci_requests)
     password = api.passwords.open(run.params.sealed_password) if run.params.sealed_password else None
-    guest = build_guest(build_destination_server(api, run), extra, run.state.vifs, get_destination_disks(run), password)
+    server = build_destination_server(api, run)
+    guest = build_guest(api, server, extra, run.state.vifs, get_destination_disks(run), password)
+    if run.params.cross_cell and hosts.get_cell(api, get_destination_host(run) or "").uuid != run.database:
+        guest = msgspec.structs.replace(guest, instance_name="")  # the server gets another id in that cell
     return msgspec.structs.replace(guest, accelerators=run.state.arqs, shares=run.state.mounts)
 
 
@@ -69,14 +73,16 @@ def get_device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]
 
 
 def store_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    """Store the guest's NUMA topology, as reported by the destination, in the workflow's state."""
-    return Done(MoveState(numa_topology=result.get("numa_topology")))
+    """Store the guest's NUMA topology and hardware defaults, as reported by the destination, in the workflow's state."""
+    return Done(MoveState(numa_topology=result.get("numa_topology"), choices=result.get("choices", {})))
 
 
 def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> Spawn:
     guest = build_destination_guest(api, run)
     if run.params.root_image:
         guest = with_root_image(guest, Image(run.params.root_image, guest.image.properties))
+    if get_source(run).host is None:  # an unshelve
+        guest = msgspec.structs.replace(guest, replaces_disks=True, temporary_image=bool(run.params.root_image))
     shared = run.params.on_shared_storage
     if shared:  # also a driver that cannot detect shared storage must not recreate the root disk
         guest = msgspec.structs.replace(guest, existing=True)
@@ -148,6 +154,7 @@ def write_destination(connection: Connection, run: MoveRun) -> None:
         servers.set_topology(connection, run.subject, topology)
     if destination.pci_requests != get_source(run).pci_requests:
         servers.update_extra(connection, run.subject, {"pci_requests": destination.pci_requests})
+    store_choices(connection, run.subject, run.state.choices)
     _write_devices(connection, run)
     for share in run.state.shares:
         shares.set_access(connection, share.uuid, share.access_to)

@@ -31,6 +31,7 @@ class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
     mounts: the shares in the hypervisor's form.
     arqs: the accelerator requests.
     numa_topology: the new guest's NUMA topology.
+    choices: the system metadata that the host has chosen for the new guest.
 
     Data exchanged by the two hosts' drivers: `packed` in a cold migration; `description`, `offer` and `plan` in a live
     migration.
@@ -53,6 +54,7 @@ class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
     description: DriverData = {}
     offer: DriverData = {}
     plan: Plan | None = None
+    choices: dict[str, str] = {}
 
 
 MoveRun = Run[Move, MoveState]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -11,8 +11,9 @@ from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
+from kilonova.core.instance_names import format_instance_name
 from kilonova.core.pci.requests import from_json
-from kilonova.core.server import Server, ServerExtra
+from kilonova.core.server import DISK_POOL, OWNER_PROJECT_NAME, OWNER_USER_NAME, Server, ServerExtra
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import AnyRun, Parked
@@ -30,6 +31,7 @@ def get_server(api: ApiContext, run: AnyRun) -> Server:
 
 
 def build_guest(
+    api: ApiContext,
     server: Server,
     extra: ServerExtra,
     vifs: Sequence[dict[str, Any]],
@@ -62,7 +64,19 @@ def build_guest(
         config_drive=server.config_drive,
         pci_requests=from_json(extra.pci_requests) if extra.pci_requests else (),
         strict=server.strict_hardware,
+        instance_name=format_instance_name(api.settings.instance_name_template, server),
+        user_name=server.system_metadata.get(OWNER_USER_NAME, ""),
+        project_name=server.system_metadata.get(OWNER_PROJECT_NAME, ""),
+        disk_pool=server.system_metadata.get(DISK_POOL, ""),
     )
+
+
+def store_choices(connection: Connection, uuid: str, choices: Mapping[str, str] | None) -> None:
+    """Add what a host has chosen for a guest to its server's system metadata: see `virt.guest_specs.Choices`."""
+    if choices:
+        servers.lock(connection, uuid)
+        if (server := servers.read(connection, uuid)) is not None:
+            servers.update(connection, uuid, {"system_metadata": server.system_metadata | dict(choices)})
 
 
 def with_root_image(guest: GuestSpec, image: Image) -> GuestSpec:
@@ -129,7 +143,7 @@ def build_current_guest(
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     connections = run.notes[_NOTE]
     guest = build_guest(
-        server, extra, connections["vifs"], msgspec.convert(connections["disks"], tuple[Disk, ...]), password
+        api, server, extra, connections["vifs"], msgspec.convert(connections["disks"], tuple[Disk, ...]), password
     )
     return msgspec.structs.replace(
         guest,
@@ -147,7 +161,7 @@ def build_stored_guest(api: ApiContext, run: AnyRun) -> GuestSpec:
     server = get_server(api, run)
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     guest_shares.load(api, run, keys=True)
-    guest = build_guest(server, extra, server.network_info, get_stored_disks(api, run))
+    guest = build_guest(api, server, extra, server.network_info, get_stored_disks(api, run))
     return msgspec.structs.replace(guest, shares=guest_shares.get_loaded(run))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
@@ -27,8 +26,12 @@ def read_addresses(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, 
 def _find_disk_element(domain: ET.Element, spec: GuestSpec, disk: Disk) -> ET.Element | None:
     if disk.volume_id:
         return domains.find_volume(domain, disk.volume_id)
-    targets = {Path(file).name: target for file, target in domains.get_disk_files(domain).items()}
-    return domain.find(f"devices/disk/target[@dev='{targets.get(disks.get_file_name(spec, disk))}']/..")
+    name = disks.get_file_name(spec, disk)
+    for element in domain.iterfind("devices/disk"):
+        for source in element.iterfind("source"):
+            if source.get("file", source.get("name", "")).endswith((f"{spec.uuid}/{name}", f"{spec.uuid}_{name}")):
+                return element
+    return None
 
 
 def _parse_address(name: str, element: ET.Element) -> Iterator[DeviceAddress]:

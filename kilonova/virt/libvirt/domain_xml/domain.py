@@ -14,7 +14,7 @@ from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import cpu, machine, peripherals, properties, storage
 from kilonova.virt.libvirt.domain_xml.elements import add, put, to_text
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import domains, nova_metadata
 from kilonova.virt.libvirt.guest.domain_metadata import Record, to_element
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import sr_iov
@@ -28,22 +28,24 @@ def build_domain_xml(
     record: Record,
     drives: Sequence[Drive],
     *,
+    name: str | None = None,
     serial_port: int | None = None,
     cells: Sequence[CellFacts] = (),
     mounts: Mapping[str, Path] = {},
 ) -> str:
     """Build the complete domain XML of a guest.
 
+    name: the domain's name; by default, one that has the server's id.
     serial_port: the TCP port of its serial console.
     cells: the host's NUMA nodes.
     mounts: the host's mount points of the guest's shares, by tag.
     """
     spec = record.spec
     domain = ET.Element("domain", type=host.settings.virt_type)
-    add(domain, "name", domains.format_name(spec.uuid))
+    add(domain, "name", name or domains.format_uuid_name(spec.uuid))
     add(domain, "uuid", spec.uuid)
     add(domain, "title", "".join(filter(str.isprintable, spec.name)) or spec.uuid)
-    add(domain, "metadata").append(to_element(record))
+    add(domain, "metadata").extend([to_element(record), nova_metadata.to_element(spec)])
     devices = add(domain, "devices")
     cpu.add_cpus(domain, host.settings, spec, cells)
     machine.add_machine(domain, host, spec, drives)

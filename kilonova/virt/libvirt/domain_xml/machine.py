@@ -44,6 +44,11 @@ def is_q35(host: Hypervisor, spec: GuestSpec) -> bool:
     return "q35" in choose_machine_type(host, spec)
 
 
+def get_default_cdrom_bus(machine_type: str) -> str:
+    """Return the bus of CD-ROMs if the image names none."""
+    return "scsi" if "q35" in machine_type else "ide"
+
+
 def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
     """Add the machine type, firmware, kernel, SMBIOS and clock elements to the domain."""
     architecture = properties.ARCHITECTURE.get_value(spec) if spec.strict else ARCHITECTURE

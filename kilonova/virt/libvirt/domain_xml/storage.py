@@ -13,7 +13,7 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.elements import add, put
-from kilonova.virt.libvirt.domain_xml.machine import DIRECT_BOOT, is_q35
+from kilonova.virt.libvirt.domain_xml.machine import DIRECT_BOOT, choose_machine_type, get_default_cdrom_bus, is_q35
 from kilonova.virt.libvirt.guest.domains import USER_ALIAS_PREFIX
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import lookup
@@ -127,7 +127,7 @@ def _choose_bus(host: Hypervisor, spec: GuestSpec, drive: Drive, device: str) ->
     if bus in _OTHER_HYPERVISORS or (bus == "virtio" and device == "cdrom" and drive.disk.boot_index == 0):
         bus = None  # clients name the bus of the root disk without regard to the image's format
     if device == "cdrom":
-        bus = bus or properties.CDROM_BUS.get_value(spec) or ("scsi" if q35 else "ide")
+        bus = bus or properties.CDROM_BUS.get_value(spec) or get_default_cdrom_bus(choose_machine_type(host, spec))
         suitable = bus in properties.CDROM_BUS.values.choices
     elif device == "floppy":
         bus = bus or properties.FLOPPY_BUS.get_value(spec)

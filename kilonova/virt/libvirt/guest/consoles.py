@@ -34,9 +34,9 @@ def console_output(host: Hypervisor, server: str) -> str:
 
 
 def rotate_log(host: Hypervisor, server: str) -> None:
-    """Rotate the guest's console log and truncate its QEMU log if they exceed the size limit.
+    """Rotate the guest's console log if it exceeds the size limit.
 
-    QEMU opens them in append mode, so it continues at the new end of the file.
+    QEMU opens it in append mode, so it continues at the new end of the file.
     """
     log = host.get_directory(server).console_log
     with suppress(OSError):  # the guest is gone, or the disk is full
@@ -44,10 +44,14 @@ def rotate_log(host: Hypervisor, server: str) -> None:
             end = _read_tail(log, MAX_OUTPUT_BYTES)
             os.truncate(log, 0)
             _get_rotated_path(log).write_bytes(end)
-    if host.log_path:  # a guest that misuses its devices can flood QEMU's log
+
+
+def truncate_qemu_logs(host: Hypervisor) -> None:
+    """Truncate QEMU's logs that exceed the size limit. A guest that misuses its devices can flood its log."""
+    for log in host.log_path.glob("*.log") if host.log_path else ():
         with suppress(OSError):
-            if (qemu_log := host.log_path / f"{domains.format_name(server)}.log").stat().st_size > MAX_LOG_BYTES:
-                os.truncate(qemu_log, 0)
+            if log.stat().st_size > MAX_LOG_BYTES:
+                os.truncate(log, 0)
 
 
 def create_log(host: Hypervisor, server: str) -> None:

@@ -64,7 +64,9 @@ def from_xml(domain_xml: str) -> Record | None:
 def _strip_secrets(spec: GuestSpec) -> GuestSpec:
     return replace(
         spec,
-        existing=False,  # applies to one command, not to the guest
+        existing=False,  # these three apply to one command, not to the guest
+        replaces_disks=False,
+        temporary_image=False,
         admin_password=None,
         user_data=None,
         key_data=None,

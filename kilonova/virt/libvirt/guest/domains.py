@@ -5,6 +5,7 @@ A domain without Kilonova's metadata record is foreign: the driver neither lists
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -13,18 +14,29 @@ from xml.etree import ElementTree as ET
 from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotFound, GuestState
 from kilonova.virt.libvirt.errors import ignore
-from kilonova.virt.libvirt.guest import domain_metadata
+from kilonova.virt.libvirt.guest import domain_metadata, nova_metadata
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
 USER_ALIAS_PREFIX: Final = "ua-"
 _POLL_SECONDS: Final = 0.1
+_NAME: Final = re.compile(r"\w[\w.@:+ -]{0,199}", re.ASCII)
 
 
-def format_name(server: str) -> str:
-    """Return the name of a guest's domain. The domain's uuid is the server's."""
+def format_uuid_name(server: str) -> str:
+    """Return the name that earlier releases gave to all domains. It is used if the instance name cannot be."""
     return f"kn-{server}"
+
+
+def choose_name(host: Hypervisor, server: str, wanted: str) -> str:
+    """Return `wanted` as the name of a server's domain, unless libvirt would refuse it or another domain has it."""
+    if not _NAME.fullmatch(wanted):
+        return format_uuid_name(server)
+    with ignore(libvirt.VIR_ERR_NO_DOMAIN):
+        if host.connection.get().lookupByName(wanted).UUIDString() != server:
+            return format_uuid_name(server)
+    return wanted
 
 
 def find(host: Hypervisor, server: str) -> Domain | None:
@@ -82,15 +94,13 @@ def read_record(domain: Domain) -> Record:
 
 
 def write_record(domain: Domain, changed: Record) -> None:
-    """Replace Kilonova's metadata record with `changed`, in the running domain and in its definition."""
-    text = ET.tostring(domain_metadata.to_element(changed, qualified=False), encoding="unicode")
-    domain.setMetadata(
-        libvirt.VIR_DOMAIN_METADATA_ELEMENT,
-        text,
-        domain_metadata.PREFIX,
-        domain_metadata.NAMESPACE,
-        get_affect_flags(domain),
-    )
+    """Replace Kilonova's record, and Nova's metadata with it, in the running domain and in its definition."""
+    for element, prefix, namespace in (
+        (domain_metadata.to_element(changed, qualified=False), domain_metadata.PREFIX, domain_metadata.NAMESPACE),
+        (nova_metadata.to_element(changed.spec, qualified=False), nova_metadata.PREFIX, nova_metadata.NAMESPACE),
+    ):
+        text = ET.tostring(element, encoding="unicode")
+        domain.setMetadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, prefix, namespace, get_affect_flags(domain))
 
 
 def get_affect_flags(domain: Domain) -> int:

@@ -11,6 +11,7 @@ import logging
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -30,6 +31,7 @@ from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import dirty_tracking, tpm
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import disks, guest_files, shares, volumes
+from kilonova.virt.libvirt.storage.ceph import ownership
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 LOG = logging.getLogger(__name__)
@@ -50,17 +52,26 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
         if settled and (now := domains.get_state(existing)).power_state not in OFF_STATES:
             return now
         domains.stop(existing)
-    if not host.get_directory(guest.uuid).path.exists() and host.list_inactive_versions(guest.uuid):
+    directory = host.get_directory(guest.uuid)
+    if not directory.path.exists() and host.list_inactive_versions(guest.uuid):
         raise GuestFailed(reason="its disks were set aside by a resize that has not ended")
     _reject_foreign_domain(host, guest.uuid)
-    if guest.existing or existing is not None:
-        disks.require_root(guest, host.get_directory(guest.uuid))
+    if guest.existing or guest.kept_pool or existing is not None:
+        disks.require_existing(host, guest, directory)
     with _roll_back_on_failure(host, guest, new=existing is None):
-        host.get_directory(guest.uuid).claim_tentatively(host.name)
+        if existing is None and directory.owner != host.name:
+            ownership.expect(host, directory)
+        directory.claim_tentatively(host.name)
         started = launch(host, define(host, guest), paused=paused)
     if not paused:  # an evacuation starts its guest paused, and may still be undone until `power` is called
-        host.get_directory(guest.uuid).confirm_claim(host.name)
+        confirm_claim(host, guest.uuid)
     return started
+
+
+def confirm_claim(host: Hypervisor, server: str) -> None:
+    """Make the host's takeover of a guest's disks on shared storage permanent."""
+    host.get_directory(server).confirm_claim(host.name)
+    ownership.confirm(host, host.get_directory(server))
 
 
 def validate(host: Hypervisor, guest: GuestSpec) -> None:
@@ -72,8 +83,8 @@ def validate(host: Hypervisor, guest: GuestSpec) -> None:
 
 
 def has_shared_files(host: Hypervisor, server: str) -> bool:
-    """Return whether another host's directory of the guest is in this host's `instances_path`."""
-    return host.get_directory(server).is_shared_with(host.name)
+    """Return whether another host's disks of the guest are in this host's `instances_path` or Ceph pool."""
+    return host.get_directory(server).is_shared_with(host.name) or ownership.is_shared(host, server)
 
 
 def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
@@ -85,6 +96,10 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
     tear_down(host, server, disks, keep_tpm=keep in ("root", "all"))
     shares.unmount_all(host, server)
     if keep == "nothing":
+        ownership.release(host, directory, delete=True)
+    elif keep in guest_files.DELETED_TO_KEEP:
+        ownership.delete_some(host, directory, guest_files.DELETED_TO_KEEP[keep])
+    if keep not in guest_files.DELETED_TO_KEEP:
         directory.restore_owner(host.name)
         for version in host.list_inactive_versions(server):
             version.delete()
@@ -99,7 +114,7 @@ def define(host: Hypervisor, spec: GuestSpec) -> Domain:
     domain = define_domain(host, Record.from_spec(spec), drives)
     if spec.config_drive:
         addresses = device_addresses.read_addresses(spec, domains.read_xml(domain, inactive=True))
-        disks.write_config_drive(host, replace(spec, addresses=addresses), drives)
+        disks.write_config_drive(host, replace(spec, addresses=addresses))
     return domain
 
 
@@ -113,21 +128,35 @@ def prepare_drives(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
     return [*disks.prepare(host, spec, directory), *_connect_volumes(host, spec)]
 
 
-def define_domain(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Domain:
-    """Define a domain, or replace its definition. The taps of ports that it no longer has are deleted."""
+def define_domain(host: Hypervisor, record: Record, drives: Sequence[Drive], name: str | None = None) -> Domain:
+    """Define a domain, or replace its definition. The taps of ports that it no longer has are deleted.
+
+    name: the domain's name, in place of the server's instance name.
+    """
     server = record.spec.uuid
     _reject_foreign_domain(host, server)
     with _get_lock(host, server):
+        name = domains.choose_name(host, server, name or record.spec.instance_name)
         if (existing := domains.find(host, server)) is not None:
             interfaces.unplug_guest(host, server, domains.read_record(existing).spec.vifs, keep=record.spec.vifs)
-        return host.connection.get().defineXML(build_xml(host, record, drives))
+            name = _rename(host, existing, name)
+        return host.connection.get().defineXML(build_xml(host, record, drives, name))
 
 
-def build_xml(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
+def _rename(host: Hypervisor, domain: Domain, name: str) -> str:
+    """Give a domain a new name if it is shut off, and return the name that it has afterwards."""
+    if (old := str(domain.name())) == name or domains.get_power_state(domain) != states.SHUTDOWN:
+        return old
+    domain.rename(name)
+    _delete_logs(host, old)
+    return name
+
+
+def build_xml(host: Hypervisor, record: Record, drives: Sequence[Drive], name: str | None = None) -> str:
     """Return the XML of a guest's domain on this host."""
     mounts = {share.tag: shares.get_mount_point(host, share) for share in record.spec.shares}
     port, cells = consoles.find_free_serial_port(host), resources.get_cells(host)
-    xml = domain.build_domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
+    xml = domain.build_domain_xml(host, record, drives, name=name, serial_port=port, cells=cells, mounts=mounts)
     return dirty_tracking.apply_workaround(host, xml, record.spec.memory_mb)
 
 
@@ -151,6 +180,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
             tpm.restore(host, spec.uuid)
             consoles.create_log(host, spec.uuid)
             domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
+            ownership.record_clients(host, host.get_directory(spec.uuid))
     return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
 
 
@@ -170,12 +200,16 @@ def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         consoles.delete_sockets(host, server)
         if keep_tpm:
             tpm.save(host, server)
-        elif host.log_path is not None:  # this guest will not start again
-            for log in host.log_path.glob(f"{domains.format_name(server)}*"):
-                guest_files.delete(log)
+        elif domain is not None:  # this guest will not start again
+            _delete_logs(host, domain.name())
         guest_files.delete(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
+
+
+def _delete_logs(host: Hypervisor, name: str) -> None:
+    for suffix in (".log", "-swtpm.log") if host.log_path else ():
+        guest_files.delete(Path(f"{host.log_path}/{name}{suffix}"))
 
 
 def _reject_foreign_domain(host: Hypervisor, server: str) -> None:
@@ -197,6 +231,11 @@ def _roll_back_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> It
     except Exception as error:
         if new and not isinstance(error, TryAgain) and not errors.is_connection_lost(error):
             tear_down(host, spec.uuid, spec.disks, keep_tpm=bool(files))
+            if owner != host.name:
+                try:
+                    ownership.release(host, directory, delete=not spec.kept_pool)
+                except OSError:  # the directory stays, so that `remove` tries again
+                    raise error from None
             for path in directory.list_files() - files - {directory.tpm}:
                 guest_files.delete(path)
             if not directory.list_files():

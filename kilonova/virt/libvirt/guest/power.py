@@ -29,7 +29,7 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
     guest = domains.get_state(domain)
     if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF_STATES:
         raise GuestNotRunning(server=server, state=state)
-    host.get_directory(server).confirm_claim(host.name)
+    lifecycle.confirm_claim(host, server)
     return replace(guest, power_state=_TARGETS[state](host, domain, timeout))
 
 

@@ -16,14 +16,14 @@ from kilonova.virt.libvirt.guest import domains, lifecycle, power
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain
-from kilonova.virt.libvirt.storage import disks, guest_files
+from kilonova.virt.libvirt.storage import disks
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 
 def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
     """Reboot a guest from a rescue image. The guest keeps running until the rescue disk is ready."""
     domain, directory = domains.find(host, guest.uuid), host.get_directory(guest.uuid)
-    disks.require_root(guest, directory)
+    disks.require_existing(host, guest, directory)
     if domain is None or domains.read_record(domain).rescue_image != with_image.id:
         spec = guest if device or bus or not guest.strict else _with_hardware_of(guest, with_image)
         try:
@@ -34,7 +34,7 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
             raise GuestUnharmed(reason=error.details["reason"]) from error
         with errors.translate(guest.uuid, GuestUnharmed):
             directory.claim(host.name)
-            directory.delete_files(guest_files.RESCUE_FILES)
+            disks.delete_rescue(host, directory)
             drives = [
                 _set_rescue_device(drive, device, bus)
                 for drive in disks.prepare_rescue(host, guest, with_image, directory)
@@ -55,10 +55,10 @@ def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
     domain, directory = domains.get(host, guest.uuid), host.get_directory(guest.uuid)
     if domains.read_record(domain).rescue_image is not None:
         _shut_down(host, domain, guest)  # so that the repairs are written to the disk
-    elif not any(directory.path.glob(guest_files.RESCUE_FILES)):
+    elif not disks.has_rescue(host, directory):
         return domains.get_state(domain)
     started = lifecycle.start(host, guest)
-    directory.delete_files(guest_files.RESCUE_FILES)
+    disks.delete_rescue(host, directory)
     return started
 
 

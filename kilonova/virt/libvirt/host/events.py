@@ -108,6 +108,7 @@ class Watcher:
                 self._unreachable_since = self._unreachable_since or clock.monotonic()
             for server in list(self._known):
                 consoles.rotate_log(self._host, server)
+            consoles.truncate_qemu_logs(self._host)
             self._wake.wait(_POLL_INTERVAL)
         self._unsubscribe()
 

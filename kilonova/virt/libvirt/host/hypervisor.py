@@ -36,6 +36,8 @@ class Hypervisor:
     settings: LibvirtSettings
     sources: Sources
     instances_path: Path
+    node_uuid: str | None = None
+    """The UUID of the host's compute node. None: derived from `name`."""
     socket_dir: Path | None = None
     """A short private path for the unix sockets of consoles. None: consoles listen on TCP ports."""
     log_path: Path | None = None

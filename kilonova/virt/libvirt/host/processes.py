@@ -8,8 +8,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from kilonova.virt.libvirt.guest import domains
-
 _START_TIME: Final = 19  # the field of /proc/PID/stat, counted from the one after the program's name
 
 
@@ -24,8 +22,8 @@ def get_uptime(server: str) -> int | None:
 
 def find_pids(server: str) -> Iterator[int]:
     """Yield the ids of a guest's QEMU processes."""
-    name = f"\0-name\0guest={domains.format_name(server)},".encode()
+    option = f"\0-uuid\0{server}\0".encode()
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
-            if name in (process / "cmdline").read_bytes():
+            if option in (process / "cmdline").read_bytes():
                 yield int(process.name)

@@ -1,6 +1,6 @@
-"""The Python binding of libvirt: the one that the extra `libvirt` installs, or else the distribution's.
+"""The Python bindings of libvirt and Ceph: those of the virtual environment, or else the distribution's.
 
-It is loaded at its first use, so every module of the driver can be imported on a machine without libvirt.
+Each is loaded at its first use, so every module of the driver can be imported on a machine without them.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ _DISTRIBUTIONS: Final = (
     f"/usr/lib64/{_PYTHON}/site-packages",
     f"/usr/lib/{_PYTHON}/site-packages",
 )
+_REQUIRES: Final = {"libvirt": ("libvirtmod",), "rbd": ("rados",)}
 _loading = threading.Lock()
 
 Domain = Any
@@ -29,7 +30,7 @@ Domain = Any
 def get_import_error() -> str | None:
     """Return a message with install instructions if the libvirt binding cannot be loaded, else None."""
     try:
-        _load()
+        _load("libvirt")
     except ImportError as error:
         return (
             f"The Python binding of libvirt cannot be loaded ({error}). Install the package python3-libvirt, or, for "
@@ -39,13 +40,14 @@ def get_import_error() -> str | None:
 
 
 @cache
-def _load() -> ModuleType:
+def _load(name: str) -> ModuleType:
     with _loading:
-        if find_spec("libvirt") is None:
-            _import_from_distribution("libvirtmod")
-            _import_from_distribution("libvirt")
-        module = import_module("libvirt")
-    module.registerErrorHandler(lambda _context, _error: None, None)  # else each exception is printed as well
+        for needed in (*_REQUIRES.get(name, ()), name):
+            if needed not in sys.modules and find_spec(needed) is None:
+                _import_from_distribution(needed)
+        module = import_module(name)
+    if name == "libvirt":
+        module.registerErrorHandler(lambda _context, _error: None, None)  # else each exception is printed as well
     return module
 
 
@@ -60,10 +62,15 @@ def _import_from_distribution(name: str) -> None:
 
 
 class _Binding:
+    def __init__(self, module: str) -> None:
+        self._module = module
+
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):  # tools that inspect modules must not load it
             raise AttributeError(name)
-        return getattr(_load(), name)
+        return getattr(_load(self._module), name)
 
 
-libvirt: Final[Any] = _Binding()
+libvirt: Final[Any] = _Binding("libvirt")
+rados: Final[Any] = _Binding("rados")
+rbd: Final[Any] = _Binding("rbd")

@@ -22,12 +22,12 @@ from kilonova.virt.host import CellFacts, HostIdentity, HostState
 from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
-from kilonova.virt.libvirt.host import hardware, traits
+from kilonova.virt.libvirt.host import compute_id, hardware, traits
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
+from kilonova.virt.libvirt.storage.ceph import capacity
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
-_NODE_NAMESPACE: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of compute node UUIDs
 _QEMU_MB: Final = 64  # what an emulating QEMU takes besides the guest's memory and the translated code
 _GIB: Final = 1024**3
 
@@ -43,7 +43,7 @@ class _Machine:
 
 
 def get_identity(host: Hypervisor) -> HostIdentity:
-    """Return the host's identity. Its UUID is derived from the host name."""
+    """Return the host's identity."""
     return _inspect_machine(host).identity
 
 
@@ -69,12 +69,13 @@ def get_state(host: Hypervisor) -> HostState:
     """Return the sizes, devices and traits of the host."""
     machine = _inspect_machine(host)
     disk = shutil.disk_usage(next(filter(Path.exists, (host.instances_path, *host.instances_path.parents))))
-    local_gb = host.disk_gb or disk.total // _GIB
+    total, free = capacity.get(host) if host.settings.uses_ceph else (disk.total, disk.free)
+    local_gb = host.disk_gb or total // _GIB
     return HostState(
         vcpus=machine.vcpus,
         memory_mb=machine.memory_mb,
         local_gb=local_gb,
-        free_disk_gb=min(disk.free // _GIB, local_gb),
+        free_disk_gb=min(free // _GIB, local_gb),
         traits=machine.traits,
         cells=machine.cells,
         devices=hardware.list_pci_devices(),
@@ -124,7 +125,7 @@ def _build_identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any])
     return HostIdentity(
         host=host.name,
         node=host.name,
-        uuid=ids.derived_uuid(_NODE_NAMESPACE, host.name),
+        uuid=host.node_uuid or compute_id.derive(host.name),
         hypervisor_type="QEMU",
         hypervisor_version=version,
         host_ip=host.settings.my_ip or host.address,

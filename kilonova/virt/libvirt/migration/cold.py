@@ -5,15 +5,13 @@ variables and TPM state. If both are in one `instances_path` (one host, or share
 directory is renamed to `SERVER.MIGRATION.VERSION`.
 
 A directory is filled or deleted only while it has such a name, so killing the agent never leaves the active version
-incomplete.
+incomplete. Disks in Ceph are not copied: `ceph.versions` keeps the inactive version as snapshots.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Any
-
-import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Version
 from kilonova.disk_images import files
@@ -24,8 +22,9 @@ from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.migration import file_transfer, tpm
 from kilonova.virt.libvirt.migration.file_transfer import Origin
 from kilonova.virt.libvirt.network import interfaces
-from kilonova.virt.libvirt.storage import image_cache, shares
-from kilonova.virt.libvirt.storage.disks import require_root
+from kilonova.virt.libvirt.storage import disk_backends, image_cache, shares
+from kilonova.virt.libvirt.storage.ceph import ownership, versions
+from kilonova.virt.libvirt.storage.disks import require_existing
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 
@@ -38,9 +37,11 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
         for earlier in host.list_inactive_versions(server):
             earlier.delete()
         tpm.save(host, server)
+        ownership.record_clients(host, host.get_directory(server))
         host.get_directory(server).set_version(_format_version(migration, "original"))
     host.get_directory(server).packed_marker.touch()
-    return dict(msgspec.to_builtins(Origin.for_guest(host, server)))
+    origin = Origin.for_guest(host, server)
+    return file_transfer.encode(origin, origin)
 
 
 def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
@@ -48,10 +49,12 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
 
     packed: the data that `pack` returned on the source. After a failure, `discard` deletes the partial copy.
     """
-    origin, server = msgspec.convert(packed, Origin), guest.uuid
+    origin, server = file_transfer.decode(packed, Origin), guest.uuid
+    if origin.host != host.name:
+        disk_backends.require_supported(host, origin.backend)
     discard(host, server, migration, "copy", guest.disks)
     if origin.host != host.name:
-        lifecycle.remove(host, server, ())  # leftovers from when the guest was last on this host
+        lifecycle.remove(host, server, (), keep="pool")  # leftovers from when the guest was last on this host
     current, copy = (
         host.get_directory(server),
         _get_inactive_directory(host, server, _format_version(migration, "copy")),
@@ -60,13 +63,17 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
         raise GuestFailed(reason="the destination has other disks of this server than those that are to be copied")
     copy.claim(host.name)
     copy.set_version(_format_version(migration, "copy"))
+    copy.set_backend(origin.backend)
     file_transfer.fetch(host, origin, origin.names, copy.path)
-    require_root(guest, copy)
-    if copy.root_disk.exists() and (image := image_cache.get_backing_image(copy.root_disk)):
-        file_transfer.fetch_image(host, origin, image, copy.path)
+    require_existing(host, guest, copy)
+    if backing := image_cache.get_backing_name(copy.root_disk):
+        file_transfer.fetch_image(host, origin, backing, copy.path)
     if current.path.exists() and not current.packed_marker.exists():
         raise GuestFailed(reason="the resize was undone while its disks were copied")
     _make_current(host, server, copy)
+    ownership.expect(host, current)
+    ownership.take(host, current)
+    versions.begin_copy(host, current, _format_version(migration, "original"))
     lifecycle.define(host, guest)
 
 
@@ -77,17 +84,24 @@ def activate(host: Hypervisor, server: str, migration: str, version: Version) ->
         raise GuestNotFound(server=server)
     directory.packed_marker.unlink(missing_ok=True)
     _make_current(host, server, directory)
+    ownership.expect(host, current := host.get_directory(server))
+    ownership.take(host, current)
+    versions.restore(host, current)
 
 
 def discard(host: Hypervisor, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
     """Delete one `version` of a resized guest (original or copy), and activate the other if it is on this host."""
     directory, current = _find(host, server, migration, version), host.get_directory(server)
+    other_version: Version = "copy" if version == "original" else "original"
+    other = _format_version(migration, other_version)
     if directory is not None:
         if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
             lifecycle.tear_down(host, server, disks, keep_tpm=False)
             shares.unmount_all(host, server)
+        versions.discard(host, directory, other)
+        if _find(host, server, migration, other_version) is None:
+            ownership.release(host, directory, delete=False)
         (_rename_aside(host, server) if directory == current else directory).delete()
-    other = _format_version(migration, "copy" if version == "original" else "original")
     if not current.path.exists() and (aside := _get_inactive_directory(host, server, other)).path.exists():
         _make_current(host, server, aside)
     elif current.version == other:

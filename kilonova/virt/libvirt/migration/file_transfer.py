@@ -6,7 +6,7 @@ import logging
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -15,27 +15,51 @@ from kilonova.disk_images import files, subprocesses
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import format_uri_host
 from kilonova.virt.libvirt.storage import image_cache, image_cache_records
-from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, GuestDirectory
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, GuestDirectory
 
 LOG = logging.getLogger(__name__)
 
+T = TypeVar("T")
+
+_NESTED: Final = "with_backend"
 _SSH: Final = "ssh -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=15"
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """The location of a guest's directory on the source host. names: the files to transfer."""
+    """The location of a guest's directory on the source host.
+
+    names: the files to transfer.
+    backend: as `GuestDirectory.backend`.
+    images: the id of the image in the root disk's backing file, by the file's name.
+    """
 
     host: str
     address: str
     path: str
     names: tuple[str, ...]
+    backend: str = QCOW2
+    images: dict[str, str] = {}
 
     @classmethod
     def for_guest(cls, host: Hypervisor, server: str) -> Origin:
         """Return the location of a guest's directory on this host, from which another host can fetch its files."""
         directory = host.get_directory(server)
         address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
-        return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data_files)
+        name = image_cache.get_backing_name(directory.root_disk)
+        images = {name: image_cache_records.get_image(host, name) or name} if name else {}
+        address, backend = address.replace("%s", host.name), directory.backend or QCOW2
+        return cls(host.name, address, str(directory.path), directory.data_files, backend, images)
+
+
+def encode(data: msgspec.Struct, origin: Origin) -> dict[str, Any]:
+    """Serialize data for the destination. Earlier releases take all disks for qcow2, and fail on the nested form."""
+    plain = dict(msgspec.to_builtins(data))
+    return plain if origin.backend == QCOW2 else {_NESTED: plain}
+
+
+def decode(data: Mapping[str, Any], kind: type[T]) -> T:
+    """Parse the result of `encode`."""
+    return msgspec.convert(data.get(_NESTED, data), kind)
 
 
 def fetch(host: Hypervisor, origin: Origin, names: Sequence[str], into: Path) -> None:
@@ -43,17 +67,19 @@ def fetch(host: Hypervisor, origin: Origin, names: Sequence[str], into: Path) ->
     _copy(host, origin, Path(origin.path), names, into)
 
 
-def fetch_image(host: Hypervisor, origin: Origin, image: str, scratch: Path) -> None:
-    """Cache the backing image of a disk: from the image service, or else from the cache of the other host."""
+def fetch_image(host: Hypervisor, origin: Origin, name: str, scratch: Path) -> Path:
+    """Cache the backing file of a disk: from the image service, or else from the cache of the other host."""
+    image, cached = origin.images.get(name, name), image_cache.get_path(host, name)
     try:
-        image_cache.fetch(host, image)
+        image_cache.fetch(host, image, name=name)
     except KilonovaError as error:
         LOG.info("Image %s is copied from %s: %s", image, origin.host, error.text)
-        with files.locked(cached := image_cache.get_path(host, image)):
+        with files.locked(cached):
             if not cached.exists():
-                _copy(host, origin, Path(origin.path).with_name(IMAGE_CACHE), [image], scratch)
-                image_cache_records.add(host, image)
-                (scratch / image).rename(cached)
+                _copy(host, origin, Path(origin.path).with_name(IMAGE_CACHE), [name], scratch)
+                image_cache_records.add(host, name, image)
+                (scratch / name).rename(cached)
+    return cached
 
 
 def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], into: Path) -> None:

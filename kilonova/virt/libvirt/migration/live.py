@@ -39,7 +39,8 @@ from kilonova.virt.libvirt.migration.live_migration_data import (
     read_state,
     write_state,
 )
-from kilonova.virt.libvirt.storage import image_cache
+from kilonova.virt.libvirt.storage import disk_backends, image_cache
+from kilonova.virt.libvirt.storage.ceph import ownership
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 from kilonova.virt.live_migration import CannotMigrate
 
@@ -50,13 +51,12 @@ _POST_COPY_SECONDS: Final = 10.0  # how long `land` waits for post-copy to end b
 
 def describe(host: Hypervisor, server: str) -> DriverData:
     """Return the source guest's local disks, machine type and CPU, for the destination to check."""
-    xml = domains.read_xml(_get_migratable_domain(host, server))
+    xml, origin = domains.read_xml(_get_migratable_domain(host, server)), Origin.for_guest(host, server)
     cpu = next(map(to_text, xml.iterfind("cpu[model]")), None)
     machine = next(xml.iterfind("os/type")).attrib["machine"]
     disks = tuple(_list_local_disks(host.get_directory(server), xml))
-    return dict(
-        msgspec.to_builtins(Description(Origin.for_guest(host, server), disks, xml.attrib["type"], machine, cpu))
-    )
+    description = Description(origin, disks, xml.attrib["type"], machine, cpu, xml.findtext("name"))
+    return file_transfer.encode(description, origin)
 
 
 def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
@@ -64,19 +64,24 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
 
     The placeholder has no local disks, so that it cannot damage disks on shared storage.
     """
-    source, server, directory = msgspec.convert(description, Description), guest.uuid, host.get_directory(guest.uuid)
+    source, server = file_transfer.decode(description, Description), guest.uuid
+    directory = host.get_directory(server)
     existing = domains.find(host, server)
     if source.origin.host == host.name or (existing is not None and existing.isActive()):
         raise CannotMigrate(reason="the destination already runs a guest of this server")
     _check_hardware(host, source)
-    lifecycle.remove(host, server, ())  # leftovers of an earlier guest or an earlier call
+    disk_backends.require_supported(host, source.origin.backend)
+    lifecycle.remove(host, server, (), keep="pool")  # leftovers of an earlier guest or an earlier call
     shared = directory.path.exists()
     if not shared:
         directory.claim(host.name)
+        directory.set_backend(source.origin.backend)
+    ownership.expect(host, directory)
     write_state(host, server, IncomingState(migration))
     if not shared:
         _prepare_files(host, server, source)
-    domain = lifecycle.define_domain(host, Record.from_spec(guest), lifecycle.connect(host, guest))
+    name = source.name or domains.format_uuid_name(server)
+    domain = lifecycle.define_domain(host, Record.from_spec(guest), lifecycle.connect(host, guest), name)
     destination = Destination(
         host=host.name,
         uri=host.peer_uri,
@@ -104,7 +109,7 @@ def check(host: Hypervisor, server: str, migration: str, offer: DriverData, bloc
         read_state(host.get_directory(server).get_migration_state_path(destination.host), migration) is not None
     ):
         raise CannotMigrate(reason="the destination has disks of this server that belong to a third host")
-    if block and destination.shared:
+    if block and (destination.shared or host.get_directory(server).pool):
         raise CannotMigrate(reason="block migration cannot be used with shared storage")
     if block is False and destination.copied:
         raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
@@ -129,6 +134,7 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
             domains.stop(domain)
         elif handover.get("ran") and domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
             domain.resume()
+        _take_disks(host, server)
         _log_downtime(host, domain)
         with suppress(OSError):  # a full disk must not fail a guest that runs
             write_state(host, server, IncomingState(migration, landed=True))
@@ -147,9 +153,20 @@ def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk
         return False
     elif note.shared_with is not None:
         host.get_directory(server).transfer_ownership(host.name, note.shared_with)
-    lifecycle.remove(host, server, disks)
-    get_state_path(host, server).unlink(missing_ok=True)  # in a shared directory
+    if isinstance(note, OutgoingState) and note.destination:
+        ownership.hand_over(host, host.get_directory(server), note.destination)
+    lifecycle.remove(host, server, disks, keep="pool")
+    for path in (get_state_path(host, server), host.get_directory(server).get_arrival_marker(host.name)):
+        path.unlink(missing_ok=True)  # in a shared directory
     return True
+
+
+def _take_disks(host: Hypervisor, server: str) -> None:
+    try:
+        ownership.take_after_live_migration(host, host.get_directory(server))
+    except OSError as error:  # the guest has arrived all the same
+        LOG.warning("Host %s cannot take the disks of guest %s yet: %s", host.name, server, error)
+        raise HypervisorUnreachable from error
 
 
 def _get_migratable_domain(host: Hypervisor, server: str) -> Domain:
@@ -166,9 +183,8 @@ def _list_local_disks(directory: GuestDirectory, xml: ET.Element) -> Iterator[Lo
     read_only = {target.get("dev") for target in xml.iterfind("devices/disk[readonly]/target")}
     for path, target in domains.get_disk_files(xml).items():
         if path.parent == directory.path and target not in read_only:
-            yield LocalDisk(
-                path.name, target, qemu_img.info(path, "qcow2").virtual_size, image_cache.get_backing_image(path)
-            )
+            size = qemu_img.info(path, str(directory.backend)).virtual_size
+            yield LocalDisk(path.name, target, size, image_cache.get_backing_name(path))
 
 
 def _check_hardware(host: Hypervisor, source: Description) -> None:
@@ -187,18 +203,16 @@ def _prepare_files(host: Hypervisor, server: str, source: Description) -> None:
     directory, origin = host.get_directory(server), source.origin
     for disk in source.disks:
         if disk.image is not None:
-            file_transfer.fetch_image(host, origin, disk.image, directory.path)
-            image_cache.create_overlay(host, disk.image, directory.path / disk.name, disk.size)
+            cached = file_transfer.fetch_image(host, origin, disk.image, directory.path)
+            image_cache.create_overlay(cached, directory.path / disk.name, disk.size)
         else:
             with files.create_atomically(directory.path / disk.name) as partial:
-                qemu_img.create(partial, "qcow2", disk.size)
+                qemu_img.create(partial, origin.backend, disk.size)
     logs = {name for name in origin.names if name.startswith(directory.console_log.name)}
     others = set(origin.names) - logs - {disk.name for disk in source.disks}
     file_transfer.fetch(host, origin, sorted(others), directory.path)
-    if directory.root_disk.name in others and (
-        image := image_cache.get_backing_image(directory.root_disk)
-    ):  # an ISO image
-        file_transfer.fetch_image(host, origin, image, directory.path)
+    if directory.root_disk.name in others and (backing := image_cache.get_backing_name(directory.root_disk)):  # an ISO
+        file_transfer.fetch_image(host, origin, backing, directory.path)
     try:
         file_transfer.fetch(host, origin, sorted(logs), directory.path)
     except OSError as error:  # most guests can migrate without SSH between the hosts

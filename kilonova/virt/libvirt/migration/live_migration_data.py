@@ -28,7 +28,7 @@ class LocalDisk(msgspec.Struct, frozen=True):
 
     target: its device name, such as vda.
     size: in bytes.
-    image: the id of its backing image.
+    image: the name of its backing file in the image cache.
     """
 
     name: str
@@ -41,6 +41,7 @@ class Description(msgspec.Struct, frozen=True):
     """The details of a guest that the source host of a live migration sends to the destination.
 
     cpu: the guest's <cpu> XML element, if the element names a CPU model.
+    name: the name of its domain. Earlier releases do not send it, and cannot rename a domain that they migrate.
     """
 
     origin: Origin
@@ -48,6 +49,7 @@ class Description(msgspec.Struct, frozen=True):
     virt_type: str
     machine: str
     cpu: str | None
+    name: str | None = None
 
 
 class Destination(msgspec.Struct, frozen=True):
@@ -81,6 +83,7 @@ class OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
 
     ran: whether the guest was running, not paused, at the start.
     shared_with: the destination host, if it takes over the guest's directory on shared storage.
+    destination: the destination host, which takes over the guest's disks in Ceph.
     trouble_since: when it became unclear which host has the guest, or when post-copy was interrupted.
     """
 
@@ -91,6 +94,7 @@ class OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     phase: Phase = "pre-copy"
     intervention: Intervention | None = None
     trouble_since: datetime | None = None
+    destination: str | None = None
 
 
 MigrationState = IncomingState | OutgoingState

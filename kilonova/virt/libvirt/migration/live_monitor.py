@@ -55,7 +55,8 @@ def migrate(host: Hypervisor, server: str, plan: Plan) -> Progress:
     note = read_state(get_state_path(host, server), plan.migration)
     if not isinstance(note, OutgoingState):
         ran = domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
-        write_state(host, server, OutgoingState(plan.migration, clock.utcnow(), ran, to.host if to.shared else None))
+        shared_with = to.host if to.shared else None
+        write_state(host, server, OutgoingState(plan.migration, clock.utcnow(), ran, shared_with, destination=to.host))
         _calls[host, plan.migration] = live_thread.start(host, domain, to)
         return Progress("pre-copy")
     try:

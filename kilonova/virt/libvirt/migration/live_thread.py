@@ -8,8 +8,10 @@ from __future__ import annotations
 import logging
 from concurrent.futures import Future
 from typing import Any
+from xml.etree import ElementTree as ET
 
 from kilonova.core.concurrency import threads
+from kilonova.virt.libvirt.domain_xml.elements import put, to_text
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -24,10 +26,16 @@ def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[
     """Build the parameters of `migrateToURI3`. Raises CannotMigrate if the destination lacks a device."""
     running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.get_directory(domain.UUIDString())
     xml = destination_xml.rewrite(running, to.domain, str(directory.path), to.directory)
+    persistent, name = ET.fromstring(xml), ET.fromstring(to.domain).findtext("name")
+    renamed = name != persistent.findtext(
+        "name"
+    )  # the destination is of an earlier release, or the name is taken there
+    put(persistent, "name", name)
     params = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{format_uri_host(to.address)}",
         libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml,
-        libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: xml,
+        libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: to_text(persistent),
+        libvirt.VIR_MIGRATE_PARAM_DEST_NAME: name if renamed else None,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: host.settings.live_migration_bandwidth,
         libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS: [disk.target for disk in to.copied],
     }

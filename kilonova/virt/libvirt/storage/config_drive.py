@@ -7,8 +7,6 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from kilonova.disk_images import files
-
 _LABEL: Final = "config-2"
 _ROOT: Final = PurePosixPath("/")
 
@@ -29,6 +27,5 @@ def write(path: Path, contents: Mapping[str, bytes]) -> None:
         else:
             content = by_name[name]
             iso.add_fp(io.BytesIO(content), len(content), f"{short[name]}.;1", rr_name=name.name, joliet_path=str(name))
-    with files.create_atomically(path) as partial:
-        iso.write(str(partial))
+    iso.write(str(path))
     iso.close()

@@ -1,27 +1,30 @@
 """Creates a guest's local disks: root, ephemeral, swap, config drive, kernel and ramdisk.
 
-An existing file is always complete, and its content is preserved. Writable disks are always qcow2.
+The content of an existing disk is preserved. Kernel and ramdisk are files; the others are in the guest's back end.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.core.image_properties import get_boot_images, get_value
-from kilonova.disk_images import files, qemu_img, subprocesses
+from kilonova.disk_images import files, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.storage import config_drive, image_cache
-from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+from kilonova.virt.libvirt.storage import config_drive, disk_backends, image_cache
+from kilonova.virt.libvirt.storage.ceph import ownership, versions
+from kilonova.virt.libvirt.storage.disk_backend import DiskBackend
+from kilonova.virt.libvirt.storage.guest_files import RESCUE_FILES, ROOT_DISK, GuestDirectory
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
-_FORMAT: Final = "qcow2"
+_CONFIG: Final = "disk.config"
+_SWAP_DISK: Final = "disk.swap"
 _SWAP: Final = "swap"
 _RESCUE: Final = ".rescue"
 _RESCUE_GB: Final = 16  # allowed size of a rescue image, even if the root disk is smaller
@@ -43,50 +46,84 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
     The config drive is only listed: `write_config_drive` creates it when the addresses of the devices are known. Raises
     ImageRefused, GuestAborted, OSError, and the errors of `Sources`.
     """
-    drives = []
-    if root := _find_local_root(spec):
-        drives.append(_prepare_from_image(host, spec.image, root, directory.root_disk, spec.root_gb * GIB or None))
+    root, drives = _find_local_root(spec), []
+    if not (root or spec.config_drive or directory.backend or any(disk.source == "blank" for disk in spec.disks)):
+        return []
+    backend = _acquire(host, spec, directory)
+    if root:
+        size = None if _is_iso(spec.image) else spec.root_gb * GIB or None
+        drives.append(_prepare_from_image(backend, spec.image, root, ROOT_DISK, size, independent=spec.temporary_image))
+        if size:
+            backend.grow(ROOT_DISK, size)
         drives += _prepare_direct_boot(host, spec, spec.image, directory)
     return [
         *drives,
-        *_prepare_ephemeral(host, spec, directory),
-        *_prepare_swap(spec, directory),
-        *_list_config_drive(spec, directory),
+        *_prepare_ephemeral(host, spec, directory, backend),
+        *_prepare_swap(spec, directory, backend),
+        *_list_config_drive(spec, backend),
     ]
 
 
-def write_config_drive(host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
-    """Write the config drive file if `drives` includes one and it does not exist yet."""
-    for drive in drives:
-        if drive.role == "config" and not Path(drive.source).exists():
-            config_drive.write(Path(drive.source), host.sources.config_drive(spec))
+def write_config_drive(host: Hypervisor, spec: GuestSpec, suffix: str = "") -> None:
+    """Write the guest's config drive, unless it has none or it exists."""
+    directory, name = host.get_directory(spec.uuid), _CONFIG + suffix
+    if spec.config_drive and not (backend := disk_backends.open_backend(host, directory)).exists(name):
+        with files.temporary_path(directory.path / name, ".iso") as iso:
+            config_drive.write(iso, host.sources.config_drive(spec))
+            backend.create_from_file(name, iso)
 
 
 def get_file_name(spec: GuestSpec, disk: Disk) -> str:
-    """Return the name of a local disk's file in the guest's directory."""
+    """Return the name of a local disk in its back end."""
     ephemeral = _list_ephemeral_disks(spec)
     if disk in ephemeral:
         return f"disk.eph{ephemeral.index(disk)}"
-    return "disk.swap" if disk.source == "blank" else "disk"
+    return _SWAP_DISK if disk.source == "blank" else ROOT_DISK
 
 
-def require_root(spec: GuestSpec, directory: GuestDirectory) -> None:
-    """Raise GuestAborted if an existing guest's local root disk is missing. Recreating it would hide the loss."""
-    if _find_local_root(spec) and not directory.root_disk.exists():
-        raise GuestAborted(reason="the server's root disk is missing on its host; restore it, or rebuild the server")
+def require_existing(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> None:
+    """Raise GuestAborted if the root disk or an ephemeral disk is missing. Recreating it would hide the loss."""
+    needed = {ROOT_DISK: "root disk"} if _find_local_root(spec) else {}
+    needed |= {get_file_name(spec, disk): f"ephemeral disk {disk.device}" for disk in _list_ephemeral_disks(spec)}
+    if needed:
+        backend = disk_backends.open_backend(host, directory, disk_backends.choose(host, spec, directory))
+        for name, description in needed.items():
+            if not backend.exists(name):
+                raise GuestAborted(reason=f"the server's {description} is missing; restore it, or rebuild the server")
 
 
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
     """Create the rescue disk and its boot files, and a config drive with the rescue password."""
-    image_cache.fetch(host, image.id, limit=max(spec.root_gb, _RESCUE_GB) * GIB)
-    root = _prepare_from_image(host, image, Disk("image", image_id=image.id), directory.path / f"disk{_RESCUE}", None)
-    drives = [
+    backend, limit = _acquire(host, spec, directory), max(spec.root_gb, _RESCUE_GB) * GIB
+    root = _prepare_from_image(backend, image, Disk("image", image_id=image.id), ROOT_DISK + _RESCUE, limit)
+    write_config_drive(host, spec, _RESCUE)
+    return [
         replace(root, role="rescue"),
         *_prepare_direct_boot(host, spec, image, directory, _RESCUE),
-        *_list_config_drive(spec, directory, _RESCUE),
+        *_list_config_drive(spec, backend, _RESCUE),
     ]
-    write_config_drive(host, spec, drives)
-    return drives
+
+
+def delete_rescue(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Delete what `prepare_rescue` has created."""
+    disk_backends.open_backend(host, directory).delete(RESCUE_FILES)
+    directory.delete_files(RESCUE_FILES)
+
+
+def has_rescue(host: Hypervisor, directory: GuestDirectory) -> bool:
+    """Return whether anything remains of what `prepare_rescue` has created."""
+    backend = disk_backends.open_backend(host, directory)
+    return any(directory.path.glob(RESCUE_FILES)) or any(
+        backend.exists(name + _RESCUE) for name in (ROOT_DISK, _CONFIG)
+    )
+
+
+def _acquire(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> DiskBackend:
+    """Record the guest's back end, and make sure that no other host uses its disks."""
+    directory.set_backend(backend := disk_backends.choose(host, spec, directory))
+    ownership.take(host, directory, replace_disks=spec.replaces_disks)
+    versions.restore(host, directory)
+    return disk_backends.open_backend(host, directory, backend)
 
 
 def _find_local_root(spec: GuestSpec) -> Disk | None:
@@ -94,19 +131,19 @@ def _find_local_root(spec: GuestSpec) -> Disk | None:
     return root if root.source == "image" and (root.image_id or spec.image.id) else None
 
 
-def _prepare_from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, size: int | None) -> Drive:
-    is_iso = image.properties.get("disk_format") == "iso"
-    if not path.exists():
-        image_cache.create_overlay(host, image.id or str(disk.image_id), path, None if is_iso else size)
+def _is_iso(image: Image) -> bool:
+    return image.properties.get("disk_format") == "iso"
+
+
+def _prepare_from_image(
+    backend: DiskBackend, image: Image, disk: Disk, name: str, limit: int | None, *, independent: bool = False
+) -> Drive:
+    if backend.exists(name):
+        backend.reuse(name, image.id or str(disk.image_id))
     else:
-        backing_image = image_cache.get_backing_image(path)
-        if (
-            backing_image and not image_cache.get_path(host, backing_image).exists()
-        ):  # the disk has come from another host
-            image_cache.fetch(host, backing_image)
-        if size and not is_iso:
-            _grow(path, size)
-    return Drive("root", str(path), _FORMAT, disk, device="cdrom" if is_iso else "disk", read_only=is_iso)
+        backend.create_from_image(name, image.id or str(disk.image_id), limit, independent=independent)
+    drive = backend.get_drive(name, "root", disk)
+    return replace(drive, device="cdrom", read_only=True) if _is_iso(image) else drive
 
 
 def _prepare_direct_boot(
@@ -128,47 +165,41 @@ def _list_ephemeral_disks(spec: GuestSpec) -> list[Disk]:
     return sorted(blank, key=lambda disk: disk.device or "")
 
 
-def _prepare_ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
+def _prepare_ephemeral(
+    host: Hypervisor, spec: GuestSpec, directory: GuestDirectory, backend: DiskBackend
+) -> Iterator[Drive]:
     default_format = "ntfs" if get_value(spec.image.properties, "os_type") == "windows" else "ext4"
     for number, disk in enumerate(_list_ephemeral_disks(spec)):
-        path, size = directory.path / f"disk.eph{number}", (disk.size or 0) * GIB
-        if path.exists():
-            _grow(path, size)
+        name, size = f"disk.eph{number}", (disk.size or 0) * GIB
+        if backend.exists(name):
+            backend.grow(name, size)
         else:
-            _format(
-                path,
-                size,
-                disk.format or host.settings.default_ephemeral_format or default_format,
-                f"ephemeral{number}",
-            )
-        yield Drive("ephemeral", str(path), _FORMAT, disk)
+            file_system = disk.format or host.settings.default_ephemeral_format or default_format
+            _format(backend, directory.path / name, size, file_system, f"ephemeral{number}")
+        yield backend.get_drive(name, "ephemeral", disk)
 
 
-def _prepare_swap(spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
-    path = directory.path / "disk.swap"
+def _prepare_swap(spec: GuestSpec, directory: GuestDirectory, backend: DiskBackend) -> Iterator[Drive]:
     disk = next((disk for disk in spec.disks if disk.source == "blank" and disk.format == _SWAP), None)
-    if disk is None or not disk.size:
-        path.unlink(missing_ok=True)
-        return
-    if not path.exists() or qemu_img.info(path, _FORMAT).virtual_size != disk.size * MIB:
-        _format(path, disk.size * MIB, _SWAP, _SWAP)
-    yield Drive("swap", str(path), _FORMAT, disk)
+    size = (disk.size or 0) * MIB if disk else 0
+    if (present := backend.get_size(_SWAP_DISK) if backend.exists(_SWAP_DISK) else 0) != size:
+        if present:
+            backend.delete(_SWAP_DISK)
+        if size:
+            _format(backend, directory.path / _SWAP_DISK, size, _SWAP, _SWAP)
+    if disk and size:
+        yield backend.get_drive(_SWAP_DISK, "swap", disk)
 
 
-def _list_config_drive(spec: GuestSpec, directory: GuestDirectory, suffix: str = "") -> Iterator[Drive]:
+def _list_config_drive(spec: GuestSpec, backend: DiskBackend, suffix: str = "") -> Iterator[Drive]:
     if spec.config_drive:
-        yield Drive("config", str(directory.path / f"disk.config{suffix}"), device="cdrom", read_only=True)
+        yield replace(backend.get_drive(_CONFIG + suffix, "config", Disk()), device="cdrom", read_only=True)
 
 
-def _format(path: Path, size: int, file_system: str, label: str) -> None:
+def _format(backend: DiskBackend, path: Path, size: int, file_system: str, label: str) -> None:
     if file_system not in _FORMATTERS:
         raise GuestAborted(reason=f"the format of a blank disk is one of {', '.join(_FORMATTERS)}, not {file_system!r}")
-    with files.temporary_path(path, ".raw") as raw, files.create_atomically(path) as partial:
+    with files.temporary_path(path, ".raw") as raw:
         files.grow(raw, size)
         subprocesses.run(*_FORMATTERS[file_system], label, raw)
-        qemu_img.convert(raw, "raw", partial, _FORMAT)
-
-
-def _grow(path: Path, size: int) -> None:
-    if qemu_img.info(path, _FORMAT).virtual_size < size:
-        qemu_img.resize(path, _FORMAT, size)
+        backend.create_from_file(path.name, raw)

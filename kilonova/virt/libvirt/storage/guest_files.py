@@ -25,16 +25,20 @@ IMAGE_CACHE: Final = "_base"
 CACHE_RECORDS: Final = "_base_records"
 PARTIAL: Final = ".part"
 RESCUE_FILES: Final = "*.rescue"
+ROOT_DISK: Final = "disk"
+QCOW2: Final = "qcow2"
+RAW: Final = "raw"
 
 _DELETE_ATTEMPTS: Final = 100
 _OWNER: Final = "owner"
 _LENDER: Final = "lender"
 _VERSION: Final = "version"
+_BACKEND: Final = "backend"
 _DATA: Final = ("disk*", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm")
-_DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
-    "all": (),
-    "root": ("disk.eph*", "disk.swap"),
-    "ephemeral": ("disk", "disk.config", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm"),
+DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
+    "all": (RESCUE_FILES,),
+    "root": (RESCUE_FILES, "disk.eph*", "disk.swap"),
+    "ephemeral": (RESCUE_FILES, "disk", "disk.config", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm"),
 }
 
 
@@ -47,7 +51,7 @@ class GuestDirectory:
     @property
     def root_disk(self) -> Path:
         """The path of the root disk."""
-        return self.path / "disk"
+        return self.path / ROOT_DISK
 
     @property
     def console_log(self) -> Path:
@@ -85,6 +89,24 @@ class GuestDirectory:
         return self._read(_VERSION)
 
     @property
+    def server(self) -> str:
+        """The id of the guest's server."""
+        return self.path.name.partition(".")[0]
+
+    @property
+    def backend(self) -> str | None:
+        """The back end of the guest's local disks: qcow2, raw or the URL of a Ceph pool. None if it has no disks yet.
+
+        It is never probed, because a guest can write any header into a raw disk.
+        """
+        return self._read(_BACKEND) or (QCOW2 if any(self.path.glob("disk*")) else None)
+
+    @property
+    def pool(self) -> str | None:
+        """The URL of the Ceph pool that has the guest's local disks; None if they are files."""
+        return None if (backend := self.backend) in (QCOW2, RAW) else backend
+
+    @property
     def data_files(self) -> tuple[str, ...]:
         """The names of the files to transfer when the guest migrates."""
         return tuple(sorted(path.name for name in _DATA for path in self.path.glob(name) if path.suffix != PARTIAL))
@@ -92,6 +114,15 @@ class GuestDirectory:
     def get_migration_state_path(self, host: str) -> Path:
         """Return the path of a host's state file for the guest's latest live migration."""
         return self.path / f"migration.{host}.json"
+
+    def get_arrival_marker(self, host: str) -> Path:
+        """Return the path of a file that allows a host to take the guest's disks in Ceph from another host."""
+        return self.path / f"arriving.{host}"
+
+    def set_backend(self, backend: str) -> None:
+        """Record the back end of the guest's local disks. Call this before creating one."""
+        if (self._read(_BACKEND) or QCOW2) != backend:
+            self._write(_BACKEND, backend)
 
     def set_version(self, version: str) -> None:
         """Write the label that says whether this directory is the original or the copy of a resize."""
@@ -147,8 +178,8 @@ class GuestDirectory:
 
     def delete(self, keep: Keep = "nothing") -> None:
         """Delete the directory or, if `keep` names disks to preserve, only the other files."""
-        if keep != "nothing":
-            self.delete_files(RESCUE_FILES, *_DELETED_TO_KEEP[keep])
+        if keep in DELETED_TO_KEEP:
+            self.delete_files(*DELETED_TO_KEEP[keep])
             return
         for path in (
             *self.list_files(),

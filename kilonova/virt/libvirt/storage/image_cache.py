@@ -1,4 +1,6 @@
-"""A host's image cache: validated, immutable raw files named by image id, which back guests' root disks.
+"""A host's image cache: validated, immutable raw files, which back guests' root disks.
+
+As in Nova, a file's name is the SHA-1 hash of the image's id. Earlier releases used the id itself.
 
 Several threads and hosts may share the cache. A file's mtime is the time of its last known use. Only files listed in
 `image_cache_records` are deleted.
@@ -6,6 +8,7 @@ Several threads and hosts may share the cache. A file's mtime is the time of its
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import os
 import re
@@ -18,7 +21,7 @@ from typing import Final
 from kilonova.disk_images import checks, download, files, qemu_img
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import image_cache_records
-from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, GuestDirectory
 
 LOG = logging.getLogger(__name__)
 
@@ -28,28 +31,46 @@ _LOW_SPACE_RATIO: Final = 0.05  # with a smaller part of the disk free, unused i
 _MIN_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
 
 
-def get_path(host: Hypervisor, image: str) -> Path:
-    """Return the path of an image in the cache.
+def get_name(image: str) -> str:
+    """Return the name of an image's file in the cache.
 
     Raises ImageRefused if `image` is not a plain id, for example a path that a user has put in `kernel_id`.
     """
-    if not _ID.fullmatch(image):
-        raise checks.ImageRefused(why=f"{image!r} is not the id of an image")
-    return host.instances_path / IMAGE_CACHE / image
+    return hashlib.sha1(_require_plain(image).encode(), usedforsecurity=False).hexdigest()
 
 
-def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
-    """Download an image unless it is cached, and return its path. limit: the maximum virtual size in bytes.
+def get_path(host: Hypervisor, name: str) -> Path:
+    """Return the path of a file in the cache."""
+    return host.instances_path / IMAGE_CACHE / _require_plain(name)
+
+
+def _require_plain(name: str) -> str:
+    if not _ID.fullmatch(name):
+        raise checks.ImageRefused(why=f"{name!r} is not the id of an image")
+    return name
+
+
+def fetch(host: Hypervisor, image: str, limit: int | None = None, *, name: str | None = None) -> Path:
+    """Download an image unless it is cached, and return its path.
+
+    limit: the maximum virtual size in bytes.
+    name: the name of the file, for a disk that already refers to it.
 
     Raises ImageRefused, OSError, and the errors of `Sources.image`.
     """
-    path = get_path(host, image)
+    path, named_by_id = get_path(host, name or get_name(image)), get_path(host, image)
+    with suppress(OSError):
+        if not name and _has_qcow2_header(path):  # Nova has cached it without force_raw_images
+            path = named_by_id
     with suppress(OSError):
         if not path.exists() and _is_space_low(host):
             remove_unused(host)
     with files.locked(path):
         if not path.exists():
-            image_cache_records.add(host, image)
+            image_cache_records.add(host, path.name, image)
+            with suppress(OSError):
+                os.link(named_by_id, path)
+        if not path.exists():
             with files.create_atomically(path) as partial:
                 download.to_raw(host.sources.image(image), partial, limit=limit)
         checks.check_fits(path.stat().st_size, limit)
@@ -57,16 +78,17 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
     return path
 
 
-def create_overlay(host: Hypervisor, image: str, path: Path, size: int | None) -> None:
-    """Create a qcow2 disk backed by a cached image. size: in bytes; None for the image's size."""
-    fetch(host, image, size)
+def create_overlay(cached: Path, path: Path, size: int | None) -> None:
+    """Create a qcow2 disk backed by a file of the cache. size: in bytes; None for the image's size."""
     with files.create_atomically(path) as partial:  # the relative name stays right when the disk moves to another host
-        qemu_img.create(partial, "qcow2", size, backing=f"../{IMAGE_CACHE}/{image}")
+        qemu_img.create(partial, QCOW2, size, backing=f"../{IMAGE_CACHE}/{cached.name}")
 
 
-def get_backing_image(disk: Path) -> str | None:
-    """Return the id of a local disk's backing image, or None if it has none."""
-    backing = qemu_img.info(disk, "qcow2").backing_file
+def get_backing_name(disk: Path) -> str | None:
+    """Return the name of the cache file that backs a local disk, or None if the disk has no backing file."""
+    if GuestDirectory(disk.parent).backend != QCOW2 or not disk.exists():
+        return None
+    backing = qemu_img.info(disk, QCOW2).backing_file
     return Path(backing).name if backing else None
 
 
@@ -77,15 +99,18 @@ def cache_image(host: Hypervisor, image: str) -> None:
 
 def list_cached_images(host: Hypervisor) -> list[str]:
     """List the ids of the images in the host's cache."""
-    return [
-        name for name in image_cache_records.list_names(host) if _ID.fullmatch(name) and get_path(host, name).exists()
-    ]
+    return sorted({image_cache_records.get_image(host, name) or name for name in _list_files(host)})
+
+
+def _list_files(host: Hypervisor) -> list[str]:
+    names = filter(_ID.fullmatch, image_cache_records.list_names(host))
+    return [name for name in names if get_path(host, name).exists()]
 
 
 def run_cleanup_loop(host: Hypervisor, closed: threading.Event) -> None:
     """Delete interrupted downloads, then periodically delete unused images until `closed` is set."""
-    for image in filter(_ID.fullmatch, image_cache_records.list_names(host)):
-        _delete_partial_files(host, image)
+    for name in filter(_ID.fullmatch, image_cache_records.list_names(host)):
+        _delete_partial_files(host, name)
     interval = host.settings.image_cache_interval
     while interval >= 0 and not closed.wait(interval or _MIN_AGE):
         try:
@@ -94,40 +119,42 @@ def run_cleanup_loop(host: Hypervisor, closed: threading.Event) -> None:
             LOG.warning("Failed to remove unused images on %s; will retry: %s", host.name, error)
 
 
-def _delete_partial_files(host: Hypervisor, image: str) -> None:
-    path = get_path(host, image)
-    if path.exists() and not any(path.parent.glob(f"{image}.*")):
+def _delete_partial_files(host: Hypervisor, name: str) -> None:
+    path = get_path(host, name)
+    if path.exists() and not any(path.parent.glob(f"{name}.*")):
         return
     with files.locked(path):  # waits for a download under way
-        for leftover in list(path.parent.glob(f"{image}.*")):
+        for leftover in list(path.parent.glob(f"{name}.*")):
             if leftover.suffix == files.PARTIAL and host.may_clean(f"The interrupted download {leftover.name}"):
                 leftover.unlink(missing_ok=True)
         if not (path.exists() or host.settings.report_only):
-            image_cache_records.remove(host, image)
+            image_cache_records.remove(host, name)
 
 
 def remove_unused(host: Hypervisor) -> None:
     """Delete the images that no disk has used for the configured time. Deletes none if a disk cannot be read."""
-    if not (host.settings.remove_unused_base_images and (cached := list_cached_images(host))):
+    if not (host.settings.remove_unused_base_images and (cached := _list_files(host))):
         return
-    used = {get_backing_image(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
+    used = {get_backing_name(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
     age = max(0 if _is_space_low(host) else host.settings.remove_unused_original_minimum_age_seconds, _MIN_AGE)
-    for image in cached:
-        path = get_path(host, image)
+    for name in cached:
+        path = get_path(host, name)
         with files.locked(path), suppress(FileNotFoundError):
             now = path.parent.stat().st_mtime  # the lock has just set it, by the clock of a shared file system
-            if image in used:
+            if name in used:
                 _mark_used(path)
-            elif now - path.stat().st_mtime > age and host.may_clean(f"The unused image {image}"):
+            elif now - path.stat().st_mtime > age and host.may_clean(f"The unused image {name}"):
                 path.unlink()
-                image_cache_records.remove(host, image)
-                LOG.info("The unused image %s was removed from the cache of %s", image, host.name)
+                image_cache_records.remove(host, name)
+                LOG.info("The unused image %s was removed from the cache of %s", name, host.name)
 
 
 def _is_qcow2_disk(path: Path) -> bool:
     """Return whether a file is a disk that can have a backing file. Config drives and some disks of Nova are raw."""
-    if path.suffix == files.PARTIAL or path.is_dir():
-        return False
+    return path.suffix != files.PARTIAL and not path.is_dir() and _has_qcow2_header(path)
+
+
+def _has_qcow2_header(path: Path) -> bool:
     with path.open("rb") as file:
         return file.read(len(_QCOW2_MAGIC)) == _QCOW2_MAGIC
 

@@ -1,6 +1,6 @@
 """Records which files of the image cache Kilonova has created. It deletes no others: Nova uses the same directory.
 
-INSTANCES/_base_records/files/NAME    one empty file for each such file in INSTANCES/_base
+INSTANCES/_base_records/files/NAME    the id of the image in INSTANCES/_base/NAME; empty if NAME is that id
 INSTANCES/_base_records/hosts/HOST    exists when the host has recorded the files of earlier releases
 """
 
@@ -16,9 +16,17 @@ from kilonova.virt.libvirt.storage.guest_files import CACHE_RECORDS, IMAGE_CACHE
 _IMAGE_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
-def add(host: Hypervisor, name: str) -> None:
-    """Record that Kilonova owns a cache file. Call this before creating the file."""
-    _touch(_get_records_dir(host) / name)
+def add(host: Hypervisor, name: str, image: str = "") -> None:
+    """Record that Kilonova owns a cache file, and which image it holds. Call this before creating the file."""
+    _write(_get_records_dir(host) / name, image)
+
+
+def get_image(host: Hypervisor, name: str) -> str | None:
+    """Return the id of the image in a cache file, or None if Kilonova has not created the file."""
+    try:
+        return (_get_records_dir(host) / name).read_text() or name
+    except FileNotFoundError:
+        return None
 
 
 def remove(host: Hypervisor, name: str) -> None:
@@ -41,13 +49,13 @@ def add_legacy_files(host: Hypervisor) -> None:
         for path in host.instances_path.glob(f"{IMAGE_CACHE}/*"):
             if _IMAGE_ID.fullmatch(name := path.name.partition(".")[0]):
                 add(host, name)
-        _touch(done)
+        _write(done, "")
 
 
 def _get_records_dir(host: Hypervisor) -> Path:
     return host.instances_path / CACHE_RECORDS / "files"
 
 
-def _touch(path: Path) -> None:
+def _write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.touch()
+    path.write_text(text)

@@ -1,4 +1,4 @@
-"""Snapshots a guest's root disk into a standalone image (`virt.driver.Snapshots`).
+"""Snapshots a guest's root disk that is a file into a standalone image.
 
 An active guest keeps running: a libvirt backup job copies the disk as it was when the job began. The job changes
 neither the domain nor its disks and ends by itself, so a killed agent leaves only temporary files, which it deletes at
@@ -13,7 +13,7 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from kilonova.disk_images import files, qemu_img
-from kilonova.virt.driver import GuestUnharmed, ImageData
+from kilonova.virt.driver import ImageData
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.guest import domains, guest_agent
@@ -25,34 +25,36 @@ _FORMAT: Final = "qcow2"
 _ABORT_SECONDS: Final = 60
 
 
-def snapshot(host: Hypervisor, server: str, image: str) -> None:
-    """Flatten the guest's root disk and upload it as the data of `image`."""
-    domain, disk = domains.get(host, server), host.get_directory(server).root_disk
-    if not disk.exists():
-        raise GuestUnharmed(reason="its root disk is not on its host")
-    format = host.settings.snapshot_image_format or _FORMAT
-    compress = host.settings.snapshot_compression and format == _FORMAT
-    with errors.translate(server, GuestUnharmed), files.temporary_path(disk, ".image") as result:
-        with files.temporary_path(disk, ".backup") as backup:
-            live, size = domain.isActive(), _get_allocated_bytes(host, disk)
-            files.require_space(result, 2 * size if live else size)  # a full disk would stop all guests of the host
-            if live:
-                _back_up(domain, disk, backup)
-            qemu_img.convert(backup if live else disk, _FORMAT, result, format, compress=compress)
-        host.sources.upload(image, ImageData(format, "bare", result.stat().st_size, None, files.read_chunks(result)))
+def snapshot_file(host: Hypervisor, domain: Domain, disk: Path, format: str, image: str) -> None:
+    """Flatten a root disk of the given format, and upload it as the data of `image`."""
+    live, size = domain.isActive(), _get_allocated_bytes(host, disk)
+    files.require_space(disk, 2 * size if live else size)  # a full disk would stop all guests of the host
+    with files.temporary_path(disk, ".backup") as backup:
+        if live:
+            _back_up(domain, disk, qemu_img.info(disk, format).virtual_size, backup)
+        upload(host, *((backup, _FORMAT) if live else (disk, format)), image, default_format=_FORMAT)
+
+
+def upload(host: Hypervisor, source: Path, format: str, image: str, *, default_format: str) -> None:
+    """Convert a disk file to `[libvirt] snapshot_image_format`, and upload it as the data of `image`."""
+    wanted = host.settings.snapshot_image_format or default_format
+    compress = host.settings.snapshot_compression and wanted == _FORMAT
+    with files.temporary_path(source, ".image") as result:
+        qemu_img.convert(source, format, result, wanted, compress=compress)
+        host.sources.upload(image, ImageData(wanted, "bare", result.stat().st_size, None, files.read_chunks(result)))
 
 
 def _get_allocated_bytes(host: Hypervisor, disk: Path) -> int:
-    image = image_cache.get_backing_image(disk)
-    return sum(path.stat().st_blocks * 512 for path in ([disk, image_cache.get_path(host, image)] if image else [disk]))
+    name = image_cache.get_backing_name(disk)
+    return sum(path.stat().st_blocks * 512 for path in ([disk, image_cache.get_path(host, name)] if name else [disk]))
 
 
-def _back_up(domain: Domain, disk: Path, backup: Path) -> None:
+def _back_up(domain: Domain, disk: Path, size: int, backup: Path) -> None:
     if _is_backing_up(domain):  # started by an agent that was killed
         with errors.ignore(libvirt.VIR_ERR_OPERATION_INVALID):
             domain.abortJob()
         domains.wait_until(lambda: not _is_backing_up(domain), _ABORT_SECONDS)
-    qemu_img.create(backup, _FORMAT, qemu_img.info(disk, _FORMAT).virtual_size)
+    qemu_img.create(backup, _FORMAT, size)
     with guest_agent.freeze_file_systems(domain):
         domain.backupBegin(
             _build_backup_xml(domain, disk, backup), None, libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL

@@ -1,0 +1,46 @@
+"""The callbacks for drivers that share storage with the image service. The agent's `Sources` offer them too."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol, runtime_checkable
+
+
+@dataclass(frozen=True, slots=True)
+class StoredImage:
+    """An image's status, formats and places in the image service.
+
+    locations: the URLs of its data, as far as the image service reveals them.
+    stores, importing_to, failed_imports: the names of the stores that have its data, are getting it, or failed to.
+    """
+
+    status: str
+    disk_format: str | None
+    container_format: str | None
+    locations: tuple[str, ...]
+    stores: tuple[str, ...]
+    importing_to: tuple[str, ...]
+    failed_imports: tuple[str, ...]
+
+
+@runtime_checkable
+class ImageStores(Protocol):
+    """Access to images by the location of their data. All methods raise Unavailable."""
+
+    def locate(self, image: str) -> StoredImage | None:
+        """Return where an image is stored, or None if the image service does not have it."""
+        ...
+
+    def copy_to_store(self, image: str, store: str) -> None:
+        """Have the image service start to copy an image to a store, unless it is busy with the image.
+
+        Raises Forbidden or Invalid if it refuses.
+        """
+        ...
+
+    def publish(self, image: str, location: str) -> bool:
+        """Make raw data in a store the data of a new image, and wait until the image is active.
+
+        Returns False if the image service refuses the location. Raises ImageNotFound or ImageConflict.
+        """
+        ...

@@ -1,0 +1,177 @@
+"""Decides which host may use and delete a guest's disks in Ceph, and fences the previous host.
+
+All hosts see the same RBD images, so the pool records their owner. A host takes them only when the guest arrives, so a
+late command to a former host cannot take them back. The takeover is tentative until the guest may run: if the move is
+undone before, the disks go back to the previous owner, the lender.
+
+The functions do nothing for a guest whose disks are files, and raise OSError.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from kilonova.virt.driver import GuestFailed
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import rbd
+from kilonova.virt.libvirt.storage.ceph import cluster, guest_object, rbd_snapshots
+from kilonova.virt.libvirt.storage.ceph.cluster import Pool
+from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+
+LOG = logging.getLogger(__name__)
+
+_NO_HOST: Final = "(unknown)"  # the lender of disks that Kilonova has not created
+_BLOCKLIST_S: Final = 5 * 365 * 86400.0  # with Ceph's default of an hour, a host that returns later could write
+
+
+class _Claim(msgspec.Struct, frozen=True, tag="claim"):
+    owner: str
+    lender: str | None = None
+
+
+class _Clients(msgspec.Struct, frozen=True, tag="clients"):
+    """The addresses of QEMU's connections to Ceph, which forgets a client 30 seconds after it was cut off."""
+
+    addresses: frozenset[str] = frozenset()
+
+
+def expect(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Allow the host to take the disks of a guest that is arriving."""
+    if host.settings.uses_ceph or directory.pool:
+        directory.path.mkdir(parents=True, exist_ok=True)
+        directory.get_arrival_marker(host.name).touch()
+
+
+def take(host: Hypervisor, directory: GuestDirectory, *, replace_disks: bool = False) -> None:
+    """Make the host the tentative owner of the disks, unless it owns them. No other host can write afterwards.
+
+    replace_disks: delete the disks of another owner. Raises GuestFailed if the guest has left this host.
+    """
+    if not (url := directory.pool):
+        return
+    with cluster.open_pool(host, url) as pool:
+        pool.require_space()
+        server, claim = directory.server, guest_object.read(pool, directory.server, _Claim)
+        if claim is not None and claim.owner == host.name:
+            return
+        marker, disks = directory.get_arrival_marker(host.name), pool.list_disks(server)
+        if claim is not None and claim.lender != host.name and not marker.exists():
+            raise GuestFailed(reason="another host has taken over the server's disks in Ceph")
+        marker.touch()
+        _fence(pool, server, disks)
+        lender = (claim.lender or claim.owner) if claim else _NO_HOST if disks else None
+        if replace_disks:
+            _delete_all(pool, server)
+        guest_object.write(pool, server, _Claim(host.name, None if replace_disks or lender == host.name else lender))
+
+
+def confirm(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Make the host's takeover permanent. Contacts Ceph only if the guest has just arrived."""
+    if (marker := directory.get_arrival_marker(host.name)).exists():
+        if url := directory.pool:
+            with cluster.open_pool(host, url) as pool:
+                claim = guest_object.read(pool, directory.server, _Claim)
+                if claim is None or claim.owner != host.name:  # a live migration has not ended
+                    return
+                if claim.lender:
+                    guest_object.write(pool, directory.server, _Claim(host.name))
+        marker.unlink(missing_ok=True)
+
+
+def take_after_live_migration(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Make the host the permanent owner. The source's QEMU has already ended, and the host's own must not be fenced."""
+    if url := directory.pool:
+        with cluster.open_pool(host, url) as pool:
+            guest_object.write(pool, directory.server, _Claim(host.name))
+        record_clients(host, directory)
+    directory.get_arrival_marker(host.name).unlink(missing_ok=True)
+
+
+def hand_over(host: Hypervisor, directory: GuestDirectory, to: str) -> None:
+    """Give the disks to the destination of a live migration, if this host still owns them."""
+    if url := directory.pool:
+        with cluster.open_pool(host, url) as pool:
+            if (claim := guest_object.read(pool, directory.server, _Claim)) and claim.owner == host.name:
+                guest_object.write(pool, directory.server, _Claim(to))
+
+
+def release(host: Hypervisor, directory: GuestDirectory, *, delete: bool) -> None:
+    """End the host's part in the disks. delete: delete them if no other host owns or has lent them."""
+    if directory.pool:
+        _release(host, directory.server, directory.pool, delete=delete)
+    elif host.settings.uses_ceph and not directory.path.exists():  # the directory may have been lost
+        with suppress(cluster.CephFailed):
+            _release(host, directory.server, None, delete=delete)
+
+
+def delete_some(host: Hypervisor, directory: GuestDirectory, patterns: Iterable[str]) -> None:
+    """Delete the disks whose names match a glob pattern, if the host owns them."""
+    if url := directory.pool:
+        with cluster.open_pool(host, url) as pool:
+            if (claim := guest_object.read(pool, directory.server, _Claim)) and claim.owner == host.name:
+                for pattern in patterns:
+                    rbd_snapshots.remove_disks(pool, directory.server, pattern)
+
+
+def is_shared(host: Hypervisor, server: str) -> bool:
+    """Return whether the host's pool has disks of a guest that another host owns or has lent."""
+    if not host.settings.uses_ceph:
+        return False
+    with cluster.open_pool(host) as pool:
+        return guest_object.read(pool, server, _Claim) not in (None, _Claim(host.name))
+
+
+def record_clients(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Record the clients that have the disks open, after QEMU has started or stopped. Only logs a failure."""
+    if url := directory.pool:
+        with suppress(cluster.CephFailed), cluster.open_pool(host, url) as pool:
+            if (claim := guest_object.read(pool, directory.server, _Claim)) and claim.owner == host.name:
+                clients = _Clients(_list_watchers(pool, pool.list_disks(directory.server)))
+                guest_object.write(pool, directory.server, clients)
+
+
+def _release(host: Hypervisor, server: str, url: str | None, *, delete: bool) -> None:
+    with cluster.open_pool(host, url) as pool:
+        claim = guest_object.read(pool, server, _Claim)
+        if claim is None or host.name not in (claim.owner, claim.lender):
+            return
+        if claim.lender:
+            guest_object.write(pool, server, _Claim(claim.lender if claim.owner == host.name else claim.owner))
+        elif delete:
+            _delete_all(pool, server)
+
+
+def _delete_all(pool: Pool, server: str) -> None:
+    rbd_snapshots.remove_disks(pool, server, "disk*")
+    guest_object.delete(pool, server)
+
+
+def _list_watchers(pool: Pool, disks: Iterable[str]) -> frozenset[str]:
+    addresses: set[str] = set()
+    for name in disks:
+        with suppress(rbd.ImageNotFound), pool.open_image(name) as image:
+            addresses.update(watcher["addr"] for watcher in image.watchers_list())
+    return frozenset(addresses)
+
+
+def _fence(pool: Pool, server: str, disks: list[str]) -> None:
+    """Put all clients of the disks on Ceph's blocklist, and break their locks."""
+    recorded, locks = guest_object.read(pool, server, _Clients) or _Clients(), []
+    for name in disks:
+        with suppress(rbd.ImageNotFound), pool.open_image(name) as image:
+            locks += [(name, *locker) for locker in (image.list_lockers() or {}).get("lockers", ())]
+    addresses = recorded.addresses | _list_watchers(pool, disks) | {address for *_, address in locks}
+    for address in sorted(addresses):
+        pool.run("osd blocklist", blocklistop="add", addr=address, expire=_BLOCKLIST_S)
+    if addresses:
+        LOG.info("The previous clients of the disks of guest %s are blocklisted: %s", server, " ".join(addresses))
+        pool.client.wait_for_latest_osdmap()
+        guest_object.write(pool, server, _Clients())
+    for name, client, cookie, _ in locks:
+        with suppress(rbd.ImageNotFound), pool.open_image(name, write=True) as image:
+            image.break_lock(client, cookie)
