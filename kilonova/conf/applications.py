@@ -18,6 +18,7 @@ from kilonova.conf import (
     embedded,
     filter_scheduler,
     http_server,
+    keys,
     libvirt,
     libvirt_disks,
     libvirt_migration,
@@ -34,6 +35,7 @@ from kilonova.conf import (
     service_clients,
     simulated,
     tracing,
+    volumes,
 )
 
 Options = Mapping[str, tuple[cfg.Opt, ...]]
@@ -48,7 +50,14 @@ _SHARED: Options = {
 
 COMPUTE: Options = {
     **_SHARED,
-    "DEFAULT": (*default.OPTS, *periodic_tasks.OPTS, *libvirt.DEFAULT, *libvirt_disks.DEFAULT, *live_migration.DEFAULT),
+    "DEFAULT": (
+        *default.OPTS,
+        *periodic_tasks.OPTS,
+        *libvirt.DEFAULT,
+        *volumes.DEFAULT,
+        *libvirt_disks.DEFAULT,
+        *live_migration.DEFAULT,
+    ),
     "api": api.OPTS,
     "api_database": database.OPTS,
     "application_credential": application_credential.OPTS,
@@ -63,11 +72,18 @@ COMPUTE: Options = {
     "compute": compute.OPTS,
     "database": database.OPTS,
     "filter_scheduler": filter_scheduler.OPTS,
-    "glance": service_clients.GLANCE,
+    "glance": (*service_clients.GLANCE, *keys.GLANCE),
     "image_cache": libvirt.IMAGE_CACHE,
     "ironic": service_clients.IRONIC,
     "keystone": service_clients.KEYSTONE,
-    "libvirt": (*libvirt.OPTS, *libvirt_disks.OPTS, *libvirt_migration.OPTS, *live_migration.LIBVIRT),
+    "libvirt": (
+        *libvirt.OPTS,
+        *keys.LIBVIRT,
+        *volumes.LIBVIRT,
+        *libvirt_disks.OPTS,
+        *libvirt_migration.OPTS,
+        *live_migration.LIBVIRT,
+    ),
     "manila": service_clients.MANILA,
     "metrics": filter_scheduler.METRICS,
     "mks": consoles.MKS,

@@ -74,5 +74,5 @@ OPTS = (
         "tb_cache_size", min=0,
         help="MiB of translated code that QEMU keeps for each guest without KVM. Unset means 64; in Nova, 1024.",
     ),
-    cfg.BoolOpt("swtpm_enabled", default=False, help="Offer emulated TPMs to guests. Their state is not encrypted."),
+    cfg.BoolOpt("swtpm_enabled", default=False, help="Offer emulated TPMs, encrypted if there is a key manager."),
 )  # fmt: skip

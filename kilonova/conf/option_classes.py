@@ -19,6 +19,7 @@ LOGIN_GROUPS: Final = (
 _DATABASES: Final = "api_database database placement_database"
 
 LIBRARIES: Final[Mapping[str, str]] = {
+    "castellan": "barbican barbican_service_user key_manager vault: *",
     "keystoneauth": f"""
         {LOGIN_GROUPS} keystone_authtoken: auth_type auth_plugin auth_section auth_url system_scope domain_id
             domain_name project_id project_name project_domain_id project_domain_name tenant_id tenant_name trust_id
@@ -84,6 +85,7 @@ HARMLESS: Final[Mapping[str, str]] = {
         DEFAULT: pybasedir tempdir web mkisofs_cmd timeout_nbd resize_fs_using_block_device
         oslo_concurrency: disable_process_locking
         os_brick: lock_path""",
+    "libvirt gives the state of a TPM to the user that qemu.conf names": "libvirt: swtpm_user swtpm_group",
     "only the command line names configuration files": "DEFAULT: config_file config_dir",
     "each process has its own caches, and heartbeats are in the database": """
         cache: *
@@ -115,8 +117,7 @@ HARMLESS: Final[Mapping[str, str]] = {
         glance: enable_rbd_download rbd_*""",
     "Neutron gives each port its MTU and its QoS rules": "os_vif_ovs: network_device_mtu default_qos_type",
     "the libvirt driver does not use the feature that it configures, or refuses requests for it": """
-        barbican barbican_service_user key_manager vault: *
-        libvirt: quobyte_* smbfs_* vzstorage_* tx_queue_size swtpm_user swtpm_group
+        libvirt: quobyte_* smbfs_* vzstorage_* tx_queue_size
         os_brick: lightos_*
         os_vif_ovs: ovsdb_interface
         os_vif_linux_bridge: *""",
@@ -124,7 +125,6 @@ HARMLESS: Final[Mapping[str, str]] = {
         DEFAULT: key injected_network_template
         api: neutron_default_project_id
         ephemeral_storage_encryption: cipher default_format key_size
-        glance: enable_certificate_validation default_trusted_certificate_ids
         libvirt: images_volume_group sparse_logical_volumes volume_clear volume_clear_size
             cpu_power_management_strategy cpu_power_governor_*
         vnc: vencrypt_*

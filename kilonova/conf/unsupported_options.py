@@ -77,19 +77,12 @@ STOPPING: Final = (
         *_one_of("default", "qcow2", "raw", "flat", "rbd"),
     ),
     Unsupported("libvirt.file_backed_memory", _LIBVIRT, "the memory of guests is in the host's RAM"),
-    Unsupported(
-        "DEFAULT.my_block_storage_ip", _LIBVIRT, "hosts give Cinder the address in my_ip",
-        lambda value, conf: value in (conf.my_ip, ""), "the value of `my_ip`",
-    ),
-    Unsupported("libvirt.iscsi_iface", _LIBVIRT, "iSCSI uses the default interface", *_one_of("default")),
-    Unsupported("libvirt.volume_enforce_multipath", _LIBVIRT, "a volume may be attached with a single path"),
     *(
         Unsupported(f"{group}.connection_parameters", users, "parameters are read only from the database's URL")
         for group, users in _DATABASE_USERS.items()
     ),
     # What is protected
     Unsupported("ephemeral_storage_encryption.enabled", _LIBVIRT, "local disks are not encrypted"),
-    Unsupported("glance.verify_glance_signatures", (HYPERVISOR,), "hosts boot images without checking signatures"),
     Unsupported(
         "compute.vmdk_allowed_types", _LIBVIRT, "hosts accept the VMDK types streamOptimized and monolithicSparse",
         lambda value, _conf: {"streamOptimized", "monolithicSparse"} <= set(value), "a list with both types",
@@ -99,11 +92,6 @@ STOPPING: Final = (
         "only live_migration_with_native_tls encrypts the memory of a migrating guest",
         lambda value, conf: not value or conf.libvirt.live_migration_with_native_tls,
         "`false`; any with `live_migration_with_native_tls`",
-    ),
-    Unsupported(
-        "libvirt.supported_tpm_secret_security", _LIBVIRT, "hosts with swtpm_enabled offer only the policy user",
-        lambda value, conf: "user" in value or not conf.libvirt.swtpm_enabled,
-        "a list with `user`; any without `swtpm_enabled`",
     ),
     Unsupported("os_vif_ovs.isolate_vif", _LIBVIRT, "a new port has no VLAN tag until Neutron's agent sets one"),
     Unsupported(
@@ -175,7 +163,6 @@ WARNING: Final = (
     ),
     Unsupported("libvirt.disk_prefix", _LIBVIRT, "the name of a disk follows from its bus"),
     Unsupported("libvirt.iser_use_multipath", _LIBVIRT, "volume_use_multipath applies to all volumes"),
-    Unsupported("libvirt.use_default_aio_mode_for_volumes", _LIBVIRT, "the driver chooses the I/O mode of volumes"),
     Unsupported("libvirt.cpu_power_management", _LIBVIRT, "unused dedicated CPUs stay online"),
     Unsupported("libvirt.enabled_perf_events", _LIBVIRT, "guests have no perf events"),
     Unsupported("libvirt.live_migration_parallel_connections", _LIBVIRT, "a live migration uses one connection"),

@@ -25,6 +25,10 @@ class LibvirtSettings:
     remove_unused_original_minimum_age_seconds: int = option("image_cache.remove_unused_original_minimum_age_seconds")
     default_ephemeral_format: str | None = option("DEFAULT.default_ephemeral_format")
     volume_use_multipath: bool = option("libvirt.volume_use_multipath")
+    volume_enforce_multipath: bool = option("libvirt.volume_enforce_multipath")
+    my_block_storage_ip: str | None = option("DEFAULT.my_block_storage_ip", default=None)
+    iscsi_iface: str | None = option("libvirt.iscsi_iface")
+    use_default_aio_mode_for_volumes: bool = option("libvirt.use_default_aio_mode_for_volumes")
     num_volume_scan_tries: int = option("libvirt.num_volume_scan_tries")
     rbd_user: str | None = option("libvirt.rbd_user")
     rbd_secret_uuid: str | None = option("libvirt.rbd_secret_uuid")
@@ -48,6 +52,7 @@ class LibvirtSettings:
     realtime_scheduler_priority: int = option("libvirt.realtime_scheduler_priority")
     tb_cache_size: int = option("libvirt.tb_cache_size", default=64)
     swtpm_enabled: bool = option("libvirt.swtpm_enabled")
+    supported_tpm_secret_security: tuple[str, ...] = option("libvirt.supported_tpm_secret_security")
 
     images_type: str = option("libvirt.images_type")
     use_cow_images: bool = option("DEFAULT.use_cow_images")

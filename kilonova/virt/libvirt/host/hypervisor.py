@@ -15,6 +15,7 @@ from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 if TYPE_CHECKING:
+    from kilonova.clients.keys import KeyManager
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
 LOG = logging.getLogger(__name__)
@@ -38,6 +39,8 @@ class Hypervisor:
     instances_path: Path
     node_uuid: str | None = None
     """The UUID of the host's compute node. None: derived from `name`."""
+    keys: KeyManager | None = None
+    """None without the extra `keys`."""
     socket_dir: Path | None = None
     """A short private path for the unix sockets of consoles. None: consoles listen on TCP ports."""
     log_path: Path | None = None

@@ -25,6 +25,7 @@ IMAGE_CACHE: Final = "_base"
 CACHE_RECORDS: Final = "_base_records"
 PARTIAL: Final = ".part"
 RESCUE_FILES: Final = "*.rescue"
+TPM_KEY: Final = "tpm.json"
 ROOT_DISK: Final = "disk"
 QCOW2: Final = "qcow2"
 RAW: Final = "raw"
@@ -34,11 +35,11 @@ _OWNER: Final = "owner"
 _LENDER: Final = "lender"
 _VERSION: Final = "version"
 _BACKEND: Final = "backend"
-_DATA: Final = ("disk*", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm")
+_DATA: Final = ("disk*", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm", TPM_KEY)
 DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
     "all": (RESCUE_FILES,),
     "root": (RESCUE_FILES, "disk.eph*", "disk.swap"),
-    "ephemeral": (RESCUE_FILES, "disk", "disk.config", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm"),
+    "ephemeral": (RESCUE_FILES, "disk", "disk.config", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm", TPM_KEY),
 }
 
 

@@ -18,6 +18,8 @@ class Drive:
     format: always explicit, never probed.
     disk: its entry in the guest's spec, with device name, bus, boot index and volume id. protocol, hosts (name, port)
         and auth (user, secret type, libvirt secret UUID): for network disks.
+    luks_secret: the UUID of the libvirt secret with which QEMU decrypts it.
+    native_io: use Linux's asynchronous I/O, if the cache mode allows it.
     """
 
     role: Role
@@ -31,3 +33,5 @@ class Drive:
     protocol: str | None = None
     hosts: tuple[tuple[str, str], ...] = ()
     auth: tuple[str, str, str] | None = None
+    luks_secret: str | None = None
+    native_io: bool = False
