@@ -70,8 +70,9 @@ def _in_namespace(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
 
 def _on_host(cloud: GuestCloud, host: int) -> Iterator[tuple[object, ...]]:
     daemon, instances = libvirtd.get_daemon(cloud.rootless, host), cloud.directory / f"hosts/qemu-{host}/instances"
+    names = {}
     for domain in Connection(daemon.uri).get().listAllDomains():
-        uuid = domain.UUIDString()
+        uuid = names[domain.name()] = domain.UUIDString()
         yield "domain", host, uuid
         if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING:
             yield "runs", host, uuid
@@ -80,5 +81,7 @@ def _on_host(cloud: GuestCloud, host: int) -> Iterator[tuple[object, ...]]:
     yield from (("directory", host, path.name) for path in instances.glob("[!_]*"))
     yield from (("file", path) for path in instances.rglob("*.part"))
     yield from {("files", host, path.name[:8]) for path in daemon.socket_dir.iterdir()} | {
-        ("files", host, path.name.partition("kn-")[2][:8]) for path in instances.parent.rglob("*kn-*")
+        ("files", host, names.get(name, name)[:8])
+        for path in instances.parent.rglob("*instance-0*")
+        for name in re.findall(r"instance-\w+", path.name)
     }

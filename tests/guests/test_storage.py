@@ -64,11 +64,11 @@ def test_an_image_is_loaded_once_and_kept_while_a_disk_needs_it(
     driver.start(HOST, hosts.guest(image=used), paused=True)
     assert len(loaded) == 3
     for image in (used, old):
-        os.utime(image_cache.get_path(host, image.id), (0, 0))
+        os.utime(image_cache.get_path(host, image_cache.get_name(image.id)), (0, 0))
     image_cache.remove_unused(host)
     assert set(driver.cached_images(HOST)) & set(loaded) == {used.id, recent.id}
 
-    for name in (f"{used.id}.part", f"{recent.id}.lock"):
+    for name in (f"{image_cache.get_name(used.id)}.part", f"{image_cache.get_name(recent.id)}.lock"):
         (host.instances_path / "_base" / name).touch()
     image_cache.run_cleanup_loop(
         replace(host, settings=replace(host.settings, image_cache_interval=-1)), threading.Event()
@@ -83,7 +83,7 @@ def test_local_disks_are_formatted_and_follow_the_flavor(hosts: Hosts, driver: L
         blank = Disk("blank", "/dev/vdb", size=size), Disk("blank", "/dev/vdc", size=size, format="swap")
         spec = hosts.guest(uuid=server, root_gb=size, disks=blank, config_drive=True)
         drives = disks.prepare(host, spec, host.get_directory(server))
-        disks.write_config_drive(host, spec, drives)
+        disks.write_config_drive(host, spec)
         sizes = [qemu_img.info(Path(drive.source), drive.format).virtual_size for drive in drives[:3]]
         assert sizes == [size * GIB, size * GIB, size * MIB]
     for drive, words in zip(drives[1:], (b"ephemeral0 ext4", b"swap swap", b"config-2 iso9660"), strict=True):
@@ -153,9 +153,8 @@ def test_a_kernel_must_fit_into_the_memory(hosts: Hosts, driver: LibvirtDriver, 
 
 
 def test_the_log_of_qemu_does_not_grow_without_end(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
-    server = hosts.guest().uuid
-    files.grow(log := tmp_path / f"{domains.format_name(server)}.log", consoles.MAX_LOG_BYTES + 1)
-    consoles.rotate_log(replace(driver.hypervisor(HOST), log_path=tmp_path), server)
+    files.grow(log := tmp_path / "instance-00000001.log", consoles.MAX_LOG_BYTES + 1)
+    consoles.truncate_qemu_logs(replace(driver.hypervisor(HOST), log_path=tmp_path))
     assert log.stat().st_size == 0
 
 

@@ -7,7 +7,7 @@ from tests.openstack.access import ADDRESSES, HOSTS, control, output, wait_long
 
 UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 INVENTORY = (
-    "virsh list --all --name | sed 's/^/domain /'; ls /var/lib/kilonova-compute/instances | sed 's/^/directory /';"
+    "virsh list --all --uuid | sed 's/^/domain /'; ls /var/lib/kilonova-compute/instances | sed 's/^/directory /';"
     "ls /sys/class/net | sed 's/^/tap /'; ovs-vsctl list-ports br-int | sed 's/^/switch-port /'"
 )
 
@@ -44,7 +44,7 @@ def _needed(project, servers, ports):
     for server in servers:
         name, host = server["id"], server["OS-EXT-SRV-ATTR:host"] or None
         if host:
-            needed |= {f"domain kn-{name} on {host}", f"directory {name} on {host}", f"allocation {name} on {host}"}
+            needed |= {f"domain {name} on {host}", f"directory {name} on {host}", f"allocation {name} on {host}"}
         elif server["image"] and server["status"] != "ERROR":
             needed.add(f"image of shelved {name} active")
         addresses = {row["OS-EXT-IPS-MAC:mac_addr"] for rows in server["addresses"].values() for row in rows}

@@ -163,6 +163,10 @@ class Server:
         return self.show()["OS-EXT-SRV-ATTR:host"]
 
     @property
+    def domain(self):
+        return self.show()["OS-EXT-SRV-ATTR:instance_name"]
+
+    @property
     def volumes(self):
         return [row["volumeId"] for row in self._compute.get(f"{self.path}/os-volume_attachments")["volumeAttachments"]]
 

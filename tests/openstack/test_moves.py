@@ -44,7 +44,7 @@ def test_an_evacuated_guest_has_its_volumes_and_the_failed_host_cleans_up(projec
     server, volume = boot_with_marks(project, root)
     source = server.host
     with failed(project, source):
-        virsh(source, "destroy", f"kn-{server.id}")
+        virsh(source, "destroy", server.domain)
         server.act("evacuate", {}, then="SHUTOFF", user=project.admin)
         server.act("os-start")
         assert server.booted().host == other_host(source)
@@ -56,7 +56,7 @@ def test_an_evacuation_that_asks_for_the_local_disks_fails_without_shared_storag
     server, compute = project.boot(), project.admin.compute_2_13
     source = server.host
     with failed(project, source):
-        virsh(source, "destroy", f"kn-{server.id}")
+        virsh(source, "destroy", server.domain)
         compute.post(f"{server.path}/action", {"evacuate": {"onSharedStorage": True}})
         wait_long(lambda: server.show()["status"] == "ERROR", explain=server.show)
         assert "onSharedStorage is true, but" in server.show()["fault"]["message"]
@@ -72,7 +72,7 @@ def test_a_guest_keeps_its_network_through_a_live_migration_without_a_conductor(
     server = project.boot()
     if server.host != source:
         server.act("os-migrateLive", MIGRATE, user=project.admin)
-    domain = f"kn-{server.id}"
+    domain = server.domain
     virsh(source, "migrate-setspeed", domain, "1")  # MiB/s, so that it cannot end before the conductor is stopped
 
     with pinging(server.address, tmp_path / "ping") as replies:

@@ -79,7 +79,7 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
     (port,) = neutron.get(f"/ports?device_id={server.id}")["ports"]
     neutron.put(f"/networks/{project.network}", {"network": {"mtu": 1300}})
     server.act("reboot", {"type": "HARD"})
-    source, domain = server.booted().host, f"kn-{server.id}"
+    source, domain = server.booted().host, server.domain
 
     control("on", source, "virsh", "migrate-setspeed", domain, "1")
     project.admin.compute.post(f"{server.path}/action", {"os-migrateLive": MIGRATE})

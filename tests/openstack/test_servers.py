@@ -49,7 +49,7 @@ def test_a_volume_keeps_its_bytes_through_extend_retype_and_detach(project):
     project.await_volume(volume, status="in-use", volume_type="two")
     assert_no_leftovers(project)
     assert server.read(disk) == "first"
-    assert "name='two/volume-" in control("on", server.host, "virsh", "dumpxml", f"kn-{server.id}")
+    assert "name='two/volume-" in control("on", server.host, "virsh", "dumpxml", server.domain)
     server.write(disk, "second")
 
     server.detach(volume)

@@ -73,7 +73,7 @@ def get_device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]
 
 
 def store_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    """Store the guest's NUMA topology and hardware defaults, as reported by the destination, in the workflow's state."""
+    """Store the guest's NUMA topology and hardware defaults, from the destination, in the workflow's state."""
     return Done(MoveState(numa_topology=result.get("numa_topology"), choices=result.get("choices", {})))
 
 

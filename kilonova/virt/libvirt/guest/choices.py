@@ -11,6 +11,7 @@ from kilonova.virt.libvirt.domain_xml import machine, properties
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
+_TABLET: Final = "devices/input[@type='tablet'][@bus='usb']"
 _DEFAULTED: Final = (properties.DISK_BUS, properties.VIDEO_MODEL, properties.VIF_MODEL)
 
 
@@ -24,13 +25,10 @@ def get_choices(host: Hypervisor, server: str) -> dict[str, str]:
     chosen = {
         properties.MACHINE.names: machine_type,
         properties.CDROM_BUS.names: machine.get_default_cdrom_bus(machine_type),
-        properties.POINTER.names: None
-        if xml.find("devices/input[@type='tablet'][@bus='usb']") is None
-        else "usbtablet",
+        properties.POINTER.names: None if xml.find(_TABLET) is None else "usbtablet",
     } | {row.names: row.get_value(spec) for row in _DEFAULTED}
-    choices = {
-        f"image_{name}": value for name, value in chosen.items() if value and not spec.image.properties.get(name)
-    }
+    stated = spec.image.properties
+    choices = {f"image_{name}": value for name, value in chosen.items() if value and not stated.get(name)}
     pool = host.get_directory(server).pool or ""
     return choices | ({DISK_POOL: pool} if pool != spec.disk_pool else {})
 

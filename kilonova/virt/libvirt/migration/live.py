@@ -31,6 +31,7 @@ from kilonova.virt.libvirt.migration.live_migration_data import (
     Destination,
     IncomingState,
     LocalDisk,
+    OutgoingState,
     get_kernel_id,
     get_state_path,
     has_arrived,
@@ -154,7 +155,8 @@ def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk
     elif note.shared_with is not None:
         host.get_directory(server).transfer_ownership(host.name, note.shared_with)
     if isinstance(note, OutgoingState) and note.destination:
-        ownership.hand_over(host, host.get_directory(server), note.destination)
+        with suppress(OSError):  # `land` takes the disks, unless the destination is down
+            ownership.hand_over(host, host.get_directory(server), note.destination)
     lifecycle.remove(host, server, disks, keep="pool")
     for path in (get_state_path(host, server), host.get_directory(server).get_arrival_marker(host.name)):
         path.unlink(missing_ok=True)  # in a shared directory

@@ -27,9 +27,7 @@ def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[
     running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.get_directory(domain.UUIDString())
     xml = destination_xml.rewrite(running, to.domain, str(directory.path), to.directory)
     persistent, name = ET.fromstring(xml), ET.fromstring(to.domain).findtext("name")
-    renamed = name != persistent.findtext(
-        "name"
-    )  # the destination is of an earlier release, or the name is taken there
+    renamed = name != persistent.findtext("name")  # by an earlier release, or because the name is taken there
     put(persistent, "name", name)
     params = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{format_uri_host(to.address)}",

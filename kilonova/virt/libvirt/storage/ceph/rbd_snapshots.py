@@ -54,7 +54,7 @@ def finish_interrupted(host: Hypervisor) -> None:
     """Finish, in the background, the snapshots that an earlier process has left unfinished."""
     directories = [found for found in map(host.get_directory, orphans.list_servers_with_files(host)) if found.pool]
     if directories:
-        threads.start("ceph-flatten", lambda: [_finish_all(host, directory) for directory in directories])
+        threads.start("ceph-flatten", partial(_finish_all, host, *directories))
 
 
 def remove_disks(pool: Pool, server: str, pattern: str) -> None:
@@ -66,11 +66,8 @@ def remove_disks(pool: Pool, server: str, pattern: str) -> None:
 
 def _clone_for_glance(pool: Pool, domain: Domain, disk: str, image: str) -> bool:
     sources, target = pool.host.sources, _find_glance_pool(pool, domain, disk)
-    if (
-        target is None
-        or not isinstance(sources, ImageStores)
-        or pool.host.settings.snapshot_image_format not in (None, RAW)
-    ):
+    raw = pool.host.settings.snapshot_image_format in (None, RAW)
+    if target is None or not raw or not isinstance(sources, ImageStores):
         return False
     with pool.open_image(disk, write=True) as source:
         source.protect_snap(_PREFIX + image)
@@ -102,13 +99,13 @@ def _find_glance_pool(pool: Pool, domain: Domain, disk: str) -> str | None:
     return next((location.pool for location in glance_images.list_locations(pool, stored)), None)
 
 
-def _finish_all(host: Hypervisor, directory: GuestDirectory) -> None:
-    try:
-        if url := directory.pool:
-            with cluster.open_pool(host, url) as pool:
+def _finish_all(host: Hypervisor, *directories: GuestDirectory) -> None:
+    for directory in directories:
+        try:
+            with cluster.open_pool(host, directory.pool) as pool:
                 _finish_disk(pool, cluster.format_image_name(directory.server, ROOT_DISK))
-    except (OSError, KilonovaError) as error:
-        LOG.warning("A snapshot of guest %s still depends on its disk: %s", directory.server, error)
+        except (OSError, KilonovaError) as error:
+            LOG.warning("A snapshot of guest %s may still depend on its disk: %s", directory.server, error)
 
 
 def _finish_disk(pool: Pool, disk: str) -> None:
