@@ -38,21 +38,14 @@ def list_stopped(*files):
 @pytest.mark.parametrize(
     ("text", "stopped"),
     [
-        (f"{LIBVIRT}[libvirt]\nimages_type = rbd", ["agent"]),
-        (f"{LIBVIRT}[libvirt]\nimages_type = rdb", ["agent"]),
+        (f"{LIBVIRT}[libvirt]\nimages_type = lvm", ["agent"]),
+        (f"{LIBVIRT}[libvirt]\nimages_type = rbd", []),
         (f"{LIBVIRT}[libvirt]\nimages_type = qcow2", []),
         (f"{LIBVIRT}[libvirt]\nimages_type = raw", []),
-        (f"{LIBVIRT}[Glance]\nverify_glance_signatures: Yes", ["agent"]),
-        (f"{LIBVIRT}[glance]\nverify_glance_signatures = off", []),
         (f"{LIBVIRT}[ephemeral_storage_encryption]\nenabled = true", ["agent"]),
-        (f"{LIBVIRT}[devices]\nenabled_vgpu_types = nvidia-35", ["agent"]),
         (f"{LIBVIRT}[libvirt]\ninject_key = true", []),
         (f"{LIBVIRT}[libvirt]\ninject_key = true\ninject_partition = -1", ["agent"]),
-        (f"{LIBVIRT}my_ip = 127.0.0.2\nmy_block_storage_ip = $my_ip", []),
-        (f"{LIBVIRT}my_ip = 127.0.0.2\nmy_block_storage_ip = 127.0.0.3", ["agent"]),
-        ("[DEFAULT]\ncompute_driver = other.module:make\n[glance]\nverify_glance_signatures = true", ["agent"]),
-        ("[DEFAULT]\ncompute_driver = other.module:make\n[libvirt]\nimages_type = rbd", []),
-        ("[DEFAULT]\ncompute_driver = fake.FakeDriver\n[glance]\nverify_glance_signatures = true", []),
+        ("[DEFAULT]\ncompute_driver = other.module:make\n[libvirt]\nimages_type = lvm", []),
         ("[DEFAULT]\ncompute_driver = ironic.IronicDriver\nignored_options = compute_driver", ["agent"]),
         ("[DEFAULT]\nssl_only = true", ["consoleproxy"]),
         ("[DEFAULT]\nssl_only = true\n[http]\ncert_file = a.pem", []),
@@ -60,10 +53,10 @@ def list_stopped(*files):
         ("[vnc]\nauth_schemes = vencrypt,none", []),
         ("[placement_database]\nconnection_parameters = ssl_ca=a.pem", ["placement"]),
         (
-            f"{LIBVIRT}ssl_only = true\nignored_options = ssl_only, libvirt.images_type\n[libvirt]\nimages_type = rbd",
+            f"{LIBVIRT}ssl_only = true\nignored_options = ssl_only, libvirt.images_type\n[libvirt]\nimages_type = lvm",
             [],
         ),
-        (f"{LIBVIRT}ssl_only = true\nignored_options = DEFAULT.ssl_only\n[libvirt]\nimages_type = rbd", ["agent"]),
+        (f"{LIBVIRT}ssl_only = true\nignored_options = DEFAULT.ssl_only\n[libvirt]\nimages_type = lvm", ["agent"]),
     ],
 )
 def test_an_unsupported_value_stops_only_the_processes_that_it_concerns(write, text, stopped):
@@ -91,10 +84,10 @@ def test_novas_defaults_stop_nothing(write):
 
 
 def test_a_service_exits_with_one_sentence_before_it_connects(write, capsys):
-    assert main(["agent", "--config-file", write(f"{LIBVIRT}[libvirt]\nimages_type = rbd\n")]) == 1
+    assert main(["agent", "--config-file", write(f"{LIBVIRT}[libvirt]\nimages_type = lvm\n")]) == 1
     assert capsys.readouterr().err == (
-        "kilonova: nova.conf:4: [libvirt] images_type = rbd is not supported, because local disks are always qcow2"
-        " files in instances_path; remove it, or add libvirt.images_type to [DEFAULT] ignored_options.\n"
+        "kilonova: nova.conf:4: [libvirt] images_type = lvm is not supported, because local disks are files or"
+        " RBD images; remove it, or add libvirt.images_type to [DEFAULT] ignored_options.\n"
     )
 
 
@@ -107,12 +100,12 @@ def test_a_wsgi_application_does_not_serve_with_such_a_value(write, monkeypatch,
 
 
 def test_harmless_options_share_a_line_and_others_have_their_own(write, caplog):
-    text = "[conductor]\nworkers = 4\n[libvirt]\nimages_type = rbd\n[cache]\nenabled = true\n[DEFAULT]\nssl_only = 1\n"
+    text = "[conductor]\nworkers = 4\n[libvirt]\nimages_type = lvm\n[cache]\nenabled = true\n[DEFAULT]\nssl_only = 1\n"
     with caplog.at_level(logging.INFO):
         review(load([write(text)], warn=False), ["agent"]).log()
     assert caplog.messages == [
-        "nova.conf:4: [libvirt] images_type = rbd is not supported, because local disks are always qcow2 files in"
-        " instances_path; it would stop an agent with libvirt.",
+        "nova.conf:4: [libvirt] images_type = lvm is not supported, because local disks are files or RBD"
+        " images; it would stop an agent with libvirt.",
         "These options have no effect here: [conductor] workers, [cache] enabled, [DEFAULT] ssl_only.",
     ]
 
@@ -171,7 +164,7 @@ def test_config_check_gives_the_line_and_cause_of_an_invalid_value(write, capsys
 
 
 def test_config_check_classifies_each_option_for_the_chosen_services(write, capsys):
-    file = write("[DEFAULT]\nquota_cores = 1\n[conductor]\nworkers = 1\n[libvirt]\nimages_type = rbd\n")
+    file = write("[DEFAULT]\nquota_cores = 1\n[conductor]\nworkers = 1\n[libvirt]\nimages_type = lvm\n")
     assert main(["config", "check", "-f", "json", file]) == 2
     assert [(row["location"], row["option"], row["result"]) for row in json.loads(capsys.readouterr().out)] == [
         ("nova.conf:2", "quota.cores", "applied"),
