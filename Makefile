@@ -17,11 +17,13 @@ PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --du
 OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
-OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators
+OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
+	openstack-ceph
 # The tests that need Manila or Cyborg
 SHARE_TESTS := tests/contract/clients/test_shares.py tests/openstack/test_shares.py
 ACCELERATOR_TESTS := tests/contract/clients/test_accelerators.py tests/openstack/test_accelerators.py
-NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS))
+CEPH_TESTS := tests/openstack/test_ceph_disks.py tests/openstack/test_host_upgrade.py
+NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(CEPH_TESTS))
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
 FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
@@ -112,6 +114,9 @@ openstack-shares: $(VENV)/.volumes  ## Add Manila to the cloud, and test its cli
 
 openstack-accelerators: $(VENV)/.volumes  ## Add Cyborg to the cloud, and test its client and servers with accelerators
 	$(CLOUD) run +cyborg $(PYTEST) $(ACCELERATOR_TESTS) $(ARGS)
+
+openstack-ceph: $(VENV)/.volumes  ## Give Glance a store in Ceph, and test local disks there and the upgrade of a host
+	$(CLOUD) run +rbd $(PYTEST) --tier full $(CEPH_TESTS) $(ARGS)
 
 # The other parts of test-full
 

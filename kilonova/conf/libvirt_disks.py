@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from oslo_config import cfg
 
+IMAGES_TYPE = "libvirt.images_type"
+"""`ignored_options` may name this option although it is declared, because earlier releases did not read it."""
+
 DEFAULT = (
     cfg.BoolOpt("use_cow_images", default=True, help="Whether images_type = default means qcow2, and not raw."),
 )  # fmt: skip

@@ -17,6 +17,7 @@ from kilonova.conf import unsupported_options
 from kilonova.conf.applications import DECLARED
 from kilonova.conf.config_files import Assignment, escape, format_key, locate, read_assignments, read_value
 from kilonova.conf.errors import ConfigError
+from kilonova.conf.libvirt_disks import IMAGES_TYPE
 from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS, add_deprecated_names, build_option
 from kilonova.conf.option_classes import HARMLESS, LIBRARIES, LOGIN_GROUPS, find_entry
 from kilonova.conf.unsupported_options import HYPERVISOR, LIBVIRT, STOPPING, WARNING, Unsupported
@@ -188,7 +189,7 @@ class _Reviewer:
     def _judge_unsupported(self, key: str) -> tuple[Any, ...] | None:
         rows = [row for row in (*STOPPING, *WARNING) if row.key == key]
         concerned = not self._roles.isdisjoint(rows[0].processes)
-        if key in self._ignored and key not in DECLARED:
+        if key in self._ignored and _can_be_ignored(key):
             return "ignored", f"it is in ignored_options; {rows[0].instead}"
         try:
             value = read_value(self._values, key, self._assignments)
@@ -203,7 +204,7 @@ class _Reviewer:
             return None
         text = f"{format_key(key)}{_format_value(row, value)} is not supported, because {row.instead}"
         if concerned and row in STOPPING:
-            remedy = "" if key in DECLARED else f"; remove it, or add {key} to [DEFAULT] ignored_options"
+            remedy = f"; remove it, or add {key} to [DEFAULT] ignored_options" if _can_be_ignored(key) else ""
             return "stops", f"{text}{remedy}.", row.processes
         if concerned:
             return "unsupported", f"{text}.", row.processes
@@ -245,6 +246,10 @@ def _list_plugin_options(auth_type: str) -> list[str]:
     except exceptions.NoMatchingPlugin:
         return []
     return [one.dest for option in options for one in (option, *option.deprecated)]
+
+
+def _can_be_ignored(key: str) -> bool:
+    return key not in DECLARED or key == IMAGES_TYPE
 
 
 def _to_key(name: str) -> str:

@@ -63,6 +63,31 @@ def failed(project, host):
         wait_long(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
 
 
+def restart_agent(host):
+    control("stop", f"kn-agent{host[-1]}")
+    control("start", f"kn-agent{host[-1]}")
+
+
+@contextmanager
+def agents_with(options, hosts=HOSTS):
+    """Run the agents of some hosts with more options, given as the text of a configuration file."""
+    files = {host: ETC / f"agent{host[-1]}.conf" for host in hosts}
+    before = {host: file.read_text() for host, file in files.items()}
+    try:
+        for host, file in files.items():
+            file.write_text(f"{before[host]}\n{options}\n")
+            restart_agent(host)
+        yield
+    finally:
+        for host, file in files.items():
+            file.write_text(before[host])
+            restart_agent(host)
+
+
+def virsh(host, *words):
+    return control("on", host, "virsh", *words)
+
+
 class Refused(AssertionError):
     """A response with a status of 400 or more."""
 
@@ -77,6 +102,10 @@ class Service:
 
     def send(self, method, path, body=None):
         return self._api.request(self._prefix + path, method, json=body, headers=dict(self._headers))
+
+    def upload(self, path, data, **headers):
+        headers = {"Content-Type": "application/octet-stream"} | headers
+        self._api.put(self._prefix + path, data=data, headers=headers).raise_for_status()
 
     def call(self, method, path, body=None):
         response = self.send(method, path, body)

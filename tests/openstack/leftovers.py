@@ -1,5 +1,6 @@
 """Finds leaked and missing resources by comparing the services and hosts with a project's servers."""
 
+import json
 import re
 from collections import Counter
 
@@ -26,6 +27,8 @@ def differences(project):
     if project.shares:
         needed.update(_needed_for_shares(project, servers))
         found.update(_in_manila(project), _mounts())
+    if "vms" in output("ceph", "osd", "pool", "ls").split():
+        found.update(_in_disk_pools(project))
     if project.profiles:
         needed.update(_needed_for_accelerators(project, servers))
         found.update(_in_cyborg(project))
@@ -159,6 +162,24 @@ def _in_ceph():
     )
     volumes = {tuple(row.split("\t")) for row in control("sql", "-N", "cinder", "-e", query).splitlines()}
     yield from (f"Ceph image {pool}/{name}" for pool, name in images - volumes)
+
+
+def _in_disk_pools(project):
+    """Disks of servers that have no host, their snapshots, and RBD images that Glance does not have."""
+    listed = project.admin.compute.get("/servers/detail?all_tenants=1")["servers"]
+    statuses = {server["id"]: server["status"] for server in listed if server["OS-EXT-SRV-ATTR:host"]}
+    for row in json.loads(output("rbd", "ls", "--long", "--format=json", "vms")):
+        status, extra = (
+            statuses.get(row["image"][:36]),
+            row.get("snapshot") or row["image"].endswith((".part", ".rescue")),
+        )
+        if status is None or (extra and status not in ("VERIFY_RESIZE", "RESCUE")):
+            yield f"Ceph image vms/{row['image']} {row.get('snapshot', '')}"
+    for name in output("rados", "--pool=vms", "ls").split():
+        if name.endswith("_kilonova") and name[:36] not in statuses:
+            yield f"Ceph object vms/{name}"
+    known = {image["id"] for image in project.admin.image.get("/images?limit=1000")["images"]}
+    yield from (f"Ceph image images/{name}" for name in set(output("rbd", "ls", "images").split()) - known)
 
 
 def _in_placement(project):

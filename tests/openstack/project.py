@@ -127,9 +127,13 @@ class Project:
         cyborg.post("/device_profiles", [{"name": name, "groups": groups}])
         self._undo.callback(cyborg.delete, f"/device_profiles?value={name}")
         self.profiles[name] = sum(amounts)
-        flavor = self._create(self.admin.compute, "flavor", name=name, vcpus=1, ram=128, disk=1)
-        specs = {"accel:device_profile": name}
-        self.admin.compute.post(f"/flavors/{flavor}/os-extra_specs", {"extra_specs": specs})
+        return self.new_flavor({"accel:device_profile": name})
+
+    def new_flavor(self, specs=None, **sizes):
+        sizes = {"vcpus": 1, "ram": 128, "disk": 1} | sizes
+        flavor = self._create(self.admin.compute, "flavor", name=f"flavor-{uuid.uuid4().hex[:8]}", **sizes)
+        if specs:
+            self.admin.compute.post(f"/flavors/{flavor}/os-extra_specs", {"extra_specs": specs})
         return flavor
 
     def root_volume(self):
@@ -221,6 +225,14 @@ class Server:
     def read(self, path):
         """Return what `write` has written, from the disk and not from the guest's cache."""
         return self.run(f"echo 3 >/proc/sys/vm/drop_caches; test ! -e {path} || head -c 512 {path}").strip("\0\n")
+
+    def fill(self, path="/random"):
+        """Write a MiB of random data to the beginning of a file or disk, and return its checksum."""
+        self.run(f"dd if=/dev/urandom of={path} bs=64k count=16 conv=fsync && sync")
+        return self.checksum(path)
+
+    def checksum(self, path="/random"):
+        return self.run(f"echo 3 >/proc/sys/vm/drop_caches; head -c 1048576 {path} | sha256sum")
 
     def disk_of(self, volume):
         """The path of a volume in the guest, found by its serial number; empty if the guest does not have it."""

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.openstack.access import HOSTS, control, failed, other_host, wait_long
+from tests.openstack.access import HOSTS, control, failed, other_host, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
@@ -21,10 +21,6 @@ def boot_with_marks(project, root):
     server.write("/mark", "kept")
     server.write(server.attach(volume), "data")
     return server, volume
-
-
-def virsh(host, *words):
-    return control("on", host, "virsh", *words)
 
 
 @pytest.mark.parametrize("root", ["image", "volume"])

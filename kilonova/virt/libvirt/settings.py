@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from kilonova.conf.libvirt_disks import IMAGES_TYPE
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 
@@ -108,7 +109,7 @@ class LibvirtSettings:
     @classmethod
     def from_conf(cls, conf: Any) -> LibvirtSettings:
         """Read the settings from the configuration. Raises ConfigError if options contradict each other."""
-        return read_settings(cls, conf)
+        return read_settings(cls, conf, **({"images_type": "default"} if IMAGES_TYPE in conf.ignored_options else {}))
 
     @property
     def emulated(self) -> bool:

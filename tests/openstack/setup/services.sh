@@ -79,6 +79,10 @@ await_keystone() { await test -e "$STATE/done/populate-identity" && await_api ke
 
 start_glance() {
     configure glance glance-api.conf every-service.conf
+    if [ -e "$STATE/done/glance-rbd" ]; then
+        sed -i '/^enabled_backends/s/$/,ceph:rbd/' "$ETC/glance-api.conf"
+        render glance glance-rbd.conf >>"$ETC/glance-api.conf"
+    fi
     once glance-tables glance-manage --config-file "$ETC/glance-api.conf" db_sync
     serve glance 9292 glance-api.conf glance.wsgi.api:application
     await_api glance http://controller:9292
@@ -161,4 +165,15 @@ up_cinder() {
     populate volumes
     await_process cinder-volume "${POPULATE[@]}" check_pools
     ready Cinder
+}
+
+up_rbd() { # optional: pools for the hosts' local disks and for a second store of Glance
+    [ ! -e "$STATE/done/glance-rbd" ] || return 0
+    await test -e "$STATE/done/populate-image"
+    once ceph-pool-images make_ceph_pool images
+    once ceph-pool-vms make_ceph_pool vms
+    touch "$STATE/done/glance-rbd"
+    stop glance
+    start_glance
+    ready "Glance's store in Ceph"
 }
