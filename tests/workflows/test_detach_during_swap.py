@@ -1,6 +1,7 @@
 """A volume is detached while the volume service migrates it."""
 
 from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
@@ -8,6 +9,7 @@ from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.servers import volume_swap
 from kilonova.compute.servers.volume_attachments import DetachInvalid
 from kilonova.embedded.volumes.volumes import POOLS
+from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.workflows import volumes as workflows
 from tests.workflows.invariants import assert_stable, attachments, volumes
 from tests.workflows.scenarios import attach, booted, detach, remove, volume
@@ -74,6 +76,19 @@ def test_a_second_detach_during_a_swap_is_refused(cloud, attached):
     server, disk = attached
     migrate(cloud, disk)
     detach(cloud, server, disk)
+    assert show(cloud, disk)["status"] == "in-use"
+    with pytest.raises(DetachInvalid, match="being detached already"):
+        detach(cloud, server, disk)
+    assert_detached(cloud, disk, "success")
+
+
+def test_a_second_detach_is_refused_also_when_the_swap_has_ended(cloud, attached, monkeypatch):
+    server, disk = attached
+    migrate(cloud, disk)
+    detach(cloud, server, disk)
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud.driver, "detach", blocked := Mock(side_effect=HypervisorUnreachable))
+        cloud.run(until=lambda: blocked.called)
     assert show(cloud, disk)["status"] == "in-use"
     with pytest.raises(DetachInvalid, match="being detached already"):
         detach(cloud, server, disk)

@@ -56,7 +56,7 @@ MAX_COUNTS: Final = {
     "move_batch": (172, 23),
     "trigger_crash_dump": (16, 3),
     "attach-volume": (49, 9),
-    "detach-volume": (47, 7),
+    "detach-volume": (48, 7),
     "extend-volume": (25, 4),
     "swap-volume": (82, 12),
     "assisted_snapshot": (12, 4),

@@ -206,7 +206,8 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *,
         servers.lock(connection, server.uuid)
         swaps = list_workflows(api, connection, cell, server.uuid, device, "swap_volume")
         # Cinder does not set a migrating volume to "detaching", so it would not refuse a second request.
-        if swaps and list_workflows(api, connection, cell, server.uuid, device, "detach_volume"):
+        detaches = journal.read_live_params(connection, api.database(cell)[1], server.uuid, "detach_volume").values()
+        if any(other["device"]["uuid"] == device.uuid and (swaps or other.get("after")) for other in detaches):
             raise DetachInvalid(volume=volume_id, why="it is being detached already")
         return VolumeParams(device, swaps)
 
