@@ -2,16 +2,19 @@
 
 import re
 import subprocess
+import time
 from contextlib import contextmanager
 from itertools import pairwise
 
 import pytest
 
+from kilonova.workflows.steps.agent_commands import AGENT_DOWN_S, CHECK_INTERVAL_S
 from tests.openstack.access import HOSTS, control, failed, other_host, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 MIGRATE = {"host": None, "block_migration": "auto"}
+AGENTS = ("kn-agent1", "kn-agent2")
 LONGEST_GAP = 2.0  # seconds
 
 
@@ -85,6 +88,28 @@ def test_a_guest_keeps_its_network_through_a_live_migration_without_a_conductor(
     gap = max(later - earlier for earlier, later in pairwise(replies()))
     print(f"The longest gap between replies was {gap:.2f} s.")
     assert gap < LONGEST_GAP
+    assert_no_leftovers(project)
+
+
+def test_a_live_migration_that_completes_without_both_agents_ends_on_the_destination(project):
+    server = project.boot()
+    checksum, boot_id, source, domain = server.fill(), server.run(BOOT_ID), server.host, server.domain
+    virsh(source, "migrate-setspeed", domain, "1")
+    project.admin.compute.post(f"{server.path}/action", {"os-migrateLive": MIGRATE})
+    wait_long(lambda: "Outgoing migration" in virsh(source, "domjobinfo", domain))
+    try:
+        for agent in AGENTS:
+            control("signal", "KILL", agent)
+        virsh(source, "migrate-setspeed", domain, "1000")
+        wait_long(lambda: domain not in virsh(source, "list", "--name"))
+        services = "/os-services?binary=nova-compute"
+        wait_long(lambda: {row["state"] for row in project.admin.compute.get(services)["services"]} == {"down"})
+        time.sleep(AGENT_DOWN_S + 2 * CHECK_INTERVAL_S)  # after which other workflows give up
+        assert server.show()["status"] == "MIGRATING"
+    finally:
+        control("start", *AGENTS)
+    assert (server.becomes("ACTIVE").host, server.run(BOOT_ID)) == (other_host(source), boot_id)
+    assert server.checksum() == checksum
     assert_no_leftovers(project)
 
 

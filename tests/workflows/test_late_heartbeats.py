@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from kilonova.bus.live_migration import Plan
 from kilonova.compute import move_batches, services
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.db import cell_schema
+from kilonova.db.queries import migrations
 from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
 from kilonova.virt.simulated.settings import MigrationLink
 from tests.workflows.cloud import Cloud
@@ -15,17 +17,18 @@ from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, set_enabled
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.move_requests import migrate
-from tests.workflows.scenarios import boot, request_action
+from tests.workflows.scenario_runner import _reconcile
+from tests.workflows.scenarios import boot, remove, request_action
 
 OUTAGE = 3600
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
 
 
-def run_for(cloud: Cloud, seconds: int) -> None:
-    """Run the cloud in steps of one second."""
-    for _ in range(seconds):
+def run_for(cloud: Cloud, seconds: int, step: int = 1) -> None:
+    """Run the cloud in steps of some seconds."""
+    for _ in range(0, seconds, step):
         cloud.work()
-        cloud.clock.sleep(1)
+        cloud.clock.sleep(step)
         cloud.process.conductor.engine.renew()
         cloud.process.timers.fire()
 
@@ -88,6 +91,39 @@ def test_a_live_migration_is_aborted_if_the_destination_stays_down(cloud: Cloud)
     cloud.run()
     found = get_live_servers(cloud)[server][1]
     assert (status(cloud, server), found.host, found.vm_state) == ("cancelled", HOST, states.ACTIVE)
+
+
+@pytest.mark.parametrize("late", [None, HOST, OTHER])
+def test_a_live_migration_that_completes_while_both_agents_are_down_ends_on_the_destination(cloud, late) -> None:
+    server = start_migration(cloud)
+    with cloud.files["cell1"].read() as connection:
+        (migration,) = migrations.list_unfinished(connection)
+    cloud.stop_agent()
+    silence(cloud, HOST, OTHER)
+    run_for(cloud, 4000, step=10)
+    assert get_live_servers(cloud)[server][1].status == "MIGRATING"
+
+    cloud.start_agent()
+    cloud.driver._migrations._link = MigrationLink()
+    assert cloud.driver.migrate(HOST, server, Plan(migration.uuid, 1 << 20, (), {})).phase == "left"
+    end_silence(cloud)
+    if late:
+        silence(cloud, late)
+        run_for(cloud, 4000, step=10)
+        end_silence(cloud)
+    cloud.run()
+    _reconcile(cloud)
+    found = assert_stable(cloud)[server]
+    assert (status(cloud, server), found.host, found.vm_state) == ("completed", OTHER, states.ACTIVE)
+
+
+def test_a_deletion_does_not_wait_for_the_agents_of_a_live_migration(cloud: Cloud) -> None:
+    server = start_migration(cloud)
+    silence(cloud, HOST, OTHER)
+    run_for(cloud, 200, step=10)
+    remove(cloud, server)
+    cloud.run()
+    assert get_live_servers(cloud) == {}
 
 
 def test_a_server_that_was_accepted_before_an_outage_is_built(cloud: Cloud) -> None:

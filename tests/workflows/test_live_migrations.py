@@ -116,8 +116,10 @@ def test_a_migration_is_aborted_when_one_of_its_hosts_is_forced_down(cloud: Clou
     assert end(cloud, moving) == ("cancelled", HOST, states.ACTIVE)
 
 
-def test_when_both_hosts_stay_down_the_server_is_in_error_on_its_source(cloud: Cloud, moving: str) -> None:
+def test_when_both_hosts_are_down_and_forced_down_the_server_is_in_error(cloud: Cloud, moving: str) -> None:
     cloud.stop_agent()
+    for host in (HOST, OTHER):
+        force_down(cloud, host)
     cloud.run()
     cloud.start_agent()
     _reconcile(cloud)

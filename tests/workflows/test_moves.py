@@ -143,6 +143,19 @@ def test_nothing_confirms_a_resize_while_its_destination_is_down(cloud: Cloud) -
     assert assert_stable(cloud)[server.uuid].vm_state == states.RESIZED
 
 
+@pytest.mark.parametrize("reset", [False, True])
+@pytest.mark.parametrize("state", ["paused", "shutdown"])
+def test_nothing_confirms_a_resize_until_its_copy_runs(cloud: Cloud, state: str, reset: bool) -> None:
+    configure(cloud, resize_confirm_window=1)
+    server = after(cloud, booted(cloud)[0], move_requests.resize)
+    if reset:
+        move_requests.reset(cloud, server.uuid)
+    for wanted, copies in ((state, 2), ("running", 1)):
+        cloud.driver.power(server.host, server.uuid, wanted, 0)  # the database does not learn of it
+        later(cloud, 2, "migrations")
+        assert len(guests(cloud)) == copies
+
+
 def test_a_snapshot_ends_when_its_host_dies(cloud: Cloud) -> None:
     (server,) = booted(cloud)
     cloud.stop_agent()

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from kilonova.bus.calls import ListGuests, list_guests
 from kilonova.compute import flavors, hosts, images, quotas
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
@@ -20,13 +21,15 @@ from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Invalid
+from kilonova.core.errors import Conflict, Invalid, Unavailable
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.new_workflow import NO_PARAMS, NoParams
 from kilonova.sql.connection import Connection
+
+_POWER_STATES_OF_USERS: Final = {states.PAUSED: states.POWER_PAUSED, states.SUSPENDED: states.POWER_SUSPENDED}
 
 CROSS_CELL_RULE: Final = "compute:servers:resize:cross_cell"
 """The policy rule that lets a resize or cold migration choose a host in another cell."""
@@ -179,17 +182,33 @@ def confirm(api: ApiContext, ctx: Context, found: FoundServer, action: str = "co
 
 
 def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize") -> None:
-    """Confirm a resize automatically, unless the new guest may be broken.
+    """Confirm a resize automatically, if the server's host says that the new guest works.
 
-    Raises HostDown if its host is down, and WrongState if the guest is paused.
+    It must run, unless the server was stopped before the resize, or has been paused or suspended since a reset of its
+    state. Raises HostDown, NotResized, or WrongState.
     """
-    server = found.server
+    server, cell = require_cell(found)
+    power_state = _ask_power_state(api, server)
+    with api.cells.database(cell).read() as connection:
+        migration = migrations.find_unconfirmed(connection, server.uuid)
+    stopped = migration is not None and msgspec.convert(migration.revert, Move).stopped
+    expected = states.SHUTDOWN if stopped else _POWER_STATES_OF_USERS.get(server.vm_state)
+    if migration is not None and power_state not in (states.RUNNING, expected):
+        name = states.POWER_NAMES[power_state].lower()
+        raise actions.WrongState(action="confirmResize", server=server.uuid, what="power state", value=name)
+    confirm(api, ctx, found, action)
+
+
+def _ask_power_state(api: ApiContext, server: Server) -> int:
+    """Return the power state of a server's guest according to its agent, because the stored one may be stale."""
     agent = hosts.get_agent_uncached(api, server.host or "")
     if agent is None or not agent.up:
         raise actions.HostDown(server=server.uuid)
-    if server.vm_state == states.RESIZED and server.power_state == states.POWER_PAUSED:
-        raise actions.WrongState(action="confirmResize", server=server.uuid, what="power state", value="paused")
-    confirm(api, ctx, found, action)
+    try:
+        guests = api.bus.call(list_guests, ListGuests((server.host or "",)), to=agent.agent).guests
+    except Unavailable as error:
+        raise actions.HostDown(server=server.uuid) from error
+    return next((guest.power_state for guest in guests if guest.server == server.uuid), states.NOSTATE)
 
 
 def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:

@@ -379,6 +379,7 @@ class HostAgent(NamedTuple):
     epoch: int
     up: bool
     alive: bool
+    forced_down: bool = False
 
 
 def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent | None:
@@ -387,7 +388,7 @@ def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent
     if row is None:
         return None
     alive = liveness.is_up(row.last_seen_up, clock.utcnow(), down_time)
-    return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive)
+    return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive, bool(row.forced_down))
 
 
 _HAS_AGENT = sa.select(agents.c.id).where(agents.c.id == sa.bindparam("of_agent"))

@@ -2,7 +2,8 @@
 
 Only the hypervisors know where the guest is. So a failed or cancelled migration is not simply rolled back: the undo of
 `migrate` aborts it and waits for the source's report. If the guest has moved anyway, the destination is written into
-the server's row, and the other undo functions finish the move.
+the server's row, and the other undo functions finish the move. While no agent that knows the result is
+reachable, the workflow waits, because the hypervisors may complete the migration by themselves.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from kilonova.core import states
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.step import CommandFailed, Done, Outcome, Parked
+from kilonova.workflows.engine.step import CANCEL, CommandFailed, Done, Outcome, Parked, StepFunction
 from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.moves import finish_on_destination, live_migration_connections
 from kilonova.workflows.moves.state import (
@@ -38,6 +39,7 @@ from kilonova.workflows.steps import agent_commands, late_heartbeats
 _MOVED_NOTE: Final = "left"  # the source's last Progress
 _POWER_STATE_NOTE: Final = "landed"  # the guest's power state on the destination
 _SOURCE_UNREACHABLE_NOTE: Final = "source_silent"  # the source has not reported how the migration ended
+_WAITED_NOTE: Final = "waited"  # `run.step`, `run.epoch` and `run.elapsed` when the step last waited for agents
 _ONE_HOST_DOWN_NOTE: Final = "one_host_down"  # `run.epoch` and `run.elapsed` when exactly one host was found down
 
 CONTROL_EVENTS: Final[tuple[Steering, ...]] = ("abort", "force_complete")
@@ -69,16 +71,41 @@ def get_final_state(run: MoveRun) -> dict[str, Any]:
 
 
 class _RunProxy:
-    """A wrapper of a running workflow that makes agent commands use the command id of another step."""
+    """A wrapper of a running workflow for agent commands.
 
-    def __init__(self, run: MoveRun, step: str) -> None:
-        self._run, self._step = run, step
+    step: the step whose command id they use; by default, the current one.
+    waited: the seconds of the current step that do not count towards their timeout.
+    """
+
+    def __init__(self, run: MoveRun, step: str | None = None, waited: float = 0.0) -> None:
+        self._run, self._step, self.elapsed = run, step, run.elapsed - waited
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._run, name)
 
     def ticket(self, host: str) -> CommandId:
-        return msgspec.structs.replace(self._run.ticket(host), step=self._step)
+        ticket = self._run.ticket(host)
+        return msgspec.structs.replace(ticket, step=self._step or ticket.step)
+
+
+def _wait_for_agents(act: StepFunction[Any, Any], *hosts: agent_commands.HostGetter) -> StepFunction[Any, Any]:
+    """Wrap a command step so that it does not give up while the agents of all these hosts are unreachable.
+
+    An operator ends the wait by forcing one of the hosts down, and so does an action that cancels the workflow.
+    """
+
+    def do(api: ApiContext, run: Any) -> Outcome[MoveState]:
+        names = [host(run) or "" for host in hosts]
+        agents = map(api.agent_of, names)
+        silent = all(agent is not None and not (agent.alive or agent.forced_down) for agent in agents)
+        if silent and run.event(CANCEL, run.id) is None:
+            for name in names:
+                agent_commands.restart_downtime(run, name)
+            run.note(_WAITED_NOTE, [run.step, run.epoch, run.elapsed])
+        *place, waited = run.notes.get(_WAITED_NOTE, (0.0,))
+        return act(api, _RunProxy(run, waited=waited if place == [run.step, run.epoch] else 0.0))
+
+    return do
 
 
 # -- before the guest is sent ----------------------------------------------------------------------------------------
@@ -152,7 +179,7 @@ def find_guest(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
             run.note(_SOURCE_UNREACHABLE_NOTE, True)
     if has_moved(run) or live.POST_COPY in run.notes:
         return _switch_to_destination(api, run, {"phase": "left"})
-    return _clear_destination(api, run)
+    return _wait_for_agents(_clear_destination, get_destination_host)(api, run)
 
 
 def _monitor(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
@@ -164,7 +191,8 @@ def _monitor(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
             run.note(name, True)
     if live.POST_COPY in run.notes:
         finish_on_destination.try_once(api, run, live_migration_connections.activate)
-    outcome = _send(api, _RunProxy(run, "migrate"))  # one command for do and undo, so there is one result
+    send = _wait_for_agents(_send, get_source_host, get_destination_host)
+    outcome = send(api, _RunProxy(run, "migrate"))  # one command for do and undo, so there is one result
     if not isinstance(outcome, Parked):
         return outcome
     control, agent = _get_control_request(api, run), api.agent_of(get_source_host(run) or "")
@@ -266,8 +294,15 @@ def _on_cleanup_done(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> D
 _clear: Final = partial(agent_commands.build_command_step, live.guest_withdraw, _build_cleanup_request)
 _clear_destination: Final = _clear(get_destination_host, agent_commands.leave_guest, done=_on_cleanup_done)
 clear_source: Final = _clear(get_source_host, agent_commands.leave_guest)
-land: Final = agent_commands.build_command_step(
-    live.guest_land, _build_post_migration_request, get_destination_host, agent_commands.fail, done=_store_power_state
+land: Final = _wait_for_agents(
+    agent_commands.build_command_step(
+        live.guest_land,
+        _build_post_migration_request,
+        get_destination_host,
+        agent_commands.fail,
+        done=_store_power_state,
+    ),
+    get_destination_host,
 )
 
 

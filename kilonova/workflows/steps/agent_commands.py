@@ -47,8 +47,7 @@ def while_agent_up(
             return act(api, run)
         agent = api.agent_of(target_host)
         if agent is not None and agent.up:
-            if f"down:{target_host}" in run.notes:  # so that the next outage gets the full timeout
-                run.note(f"down:{target_host}", None)
+            restart_downtime(run, target_host)  # so that the next outage gets the full timeout
             return _shorten_wait(act(api, run))
         if agent is None or _get_downtime(run, target_host) >= AGENT_DOWN_S:
             return on_agent_down(run, target_host)
@@ -123,6 +122,12 @@ def leave_guest(run: AnyRun, host: str) -> Outcome[Any]:
     """
     LOG.warning("The guest of server %s stays on host %s until the agent there returns", run.subject, host)
     return Done()
+
+
+def restart_downtime(run: AnyRun, host: str) -> None:
+    """Let the next step count the host's agent as down only from now on."""
+    if f"down:{host}" in run.notes:
+        run.note(f"down:{host}", None)
 
 
 def _get_downtime(run: AnyRun, host: str) -> float:
