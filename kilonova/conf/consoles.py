@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from oslo_config import cfg
+from oslo_config import cfg, types
+
+DEFAULT = (
+    cfg.BoolOpt("ssl_only", default=False, help="Whether the console proxy serves only HTTPS, with `cert` and `key`."),
+    cfg.StrOpt("cert", default="self.pem", help="Certificate for `ssl_only`, unless `[http] cert_file` is set."),
+    cfg.StrOpt("key", help="Private key of `cert`; unset means that `cert` contains it."),
+)
 
 VNC = (
     cfg.BoolOpt("enabled", default=True, help="Whether users can open VNC consoles; read by agents."),
@@ -17,6 +23,15 @@ VNC = (
         default="127.0.0.1",
         help="Address at which the console proxy reaches the VNC servers of this host.",
     ),
+    cfg.ListOpt(
+        "auth_schemes",
+        default=["none"],
+        item_type=types.String(choices=["none", "vencrypt"]),
+        help="How the console proxy may connect to VNC servers, the preferred way first: vencrypt (TLS) or none.",
+    ),
+    cfg.StrOpt("vencrypt_ca_certs", help="PEM file with the authorities that sign the certificates of VNC servers."),
+    cfg.StrOpt("vencrypt_client_cert", help="PEM file with the certificate that the console proxy shows to them."),
+    cfg.StrOpt("vencrypt_client_key", help="Private key of `vencrypt_client_cert`; unset means that it contains it."),
 )
 
 SPICE = (
@@ -79,6 +94,13 @@ PROXY = (
         "allowed_origins",
         default=[],
         help="Hosts whose web pages may open consoles, besides the host of the console proxy itself.",
+    ),
+    cfg.StrOpt("ssl_ciphers", help="OpenSSL's list of the ciphers that the console proxy accepts with TLS 1.2."),
+    cfg.StrOpt(
+        "ssl_minimum_version",
+        default="default",
+        choices=["default", "tlsv1_1", "tlsv1_2", "tlsv1_3"],
+        help="Lowest TLS version that the console proxy accepts. It never accepts one below 1.2.",
     ),
     cfg.IntOpt(
         "max_connections", default=200, min=1, help="Maximum number of open consoles per console proxy. Not in Nova."

@@ -66,6 +66,7 @@ OPTS = (
     cfg.ListOpt("ceph_mount_options", help="Mount options for CephFS shares."),
     cfg.StrOpt("hw_disk_discard", choices=["ignore", "unmap"], help="Whether blocks that a guest discards are freed."),
     cfg.IntOpt("rx_queue_size", choices=[256, 512, 1024], help="Size of the receive queue of virtio interfaces."),
+    cfg.IntOpt("tx_queue_size", choices=[256, 512, 1024], help="Size of the send queue of vhost-user interfaces."),
     cfg.IntOpt("max_queues", min=1, help="Maximum number of queues of a multiqueue interface."),
     cfg.StrOpt("rng_dev_path", default="/dev/urandom", help="Entropy source of guests' random number devices."),
     cfg.IntOpt("mem_stats_period_seconds", default=10, help="Seconds between a guest's reports of its memory usage."),

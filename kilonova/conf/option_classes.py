@@ -39,6 +39,9 @@ LIBRARIES: Final[Mapping[str, str]] = {
         oslo_concurrency: lock_path
         oslo_messaging_kafka oslo_messaging_metrics oslo_messaging_rabbit oslo_messaging_tracing: *""",
     "oslo.policy": "oslo_policy: *",
+    "oslo.privsep": """
+        nova_sys_admin privsep_osbrick vif_plug_ovs_privileged: helper_command user group capabilities thread_pool_size
+            logger_name log_daemon_traceback""",
 }
 """The options that each library reads. Here `*` matches only options that exist, so misspellings are noticed."""
 
@@ -63,7 +66,6 @@ HARMLESS: Final[Mapping[str, str]] = {
         libvirt: device_detach_attempts device_detach_timeout live_migration_monitor_interval num_aoe_discover_tries
             num_iser_scan_tries num_nvme_discover_tries images_cpu_time_limit images_address_space_limit
         os_brick: wait_mpath_device_attempts wait_mpath_device_interval
-        os_vif_ovs: ovs_vsctl_timeout
         {_DATABASES}: connection_recycle_time max_retries retry_interval db_retry_interval db_inc_retry_interval
             db_max_retry_interval db_max_retries""",
     "Kilonova sets up its own database sessions, and reads from `connection`": f"""
@@ -77,10 +79,10 @@ HARMLESS: Final[Mapping[str, str]] = {
         api: response_validation
         notifications: default_level
         oslo_reports oslo_versionedobjects: *""",
-    "Kilonova uses neither rootwrap nor privsep": """
+    "Kilonova uses no rootwrap, and no other privsep helpers": """
         DEFAULT: use_rootwrap_daemon rootwrap_config
         workarounds: disable_rootwrap
-        privsep privsep_* nova_sys_admin vif_plug_*_privileged: *""",
+        privsep privsep_entrypoint vif_plug_linux_bridge_privileged: *""",
     "Kilonova needs no such file, lock or program": """
         DEFAULT: pybasedir tempdir web mkisofs_cmd timeout_nbd resize_fs_using_block_device
         oslo_concurrency: disable_process_locking
@@ -115,19 +117,16 @@ HARMLESS: Final[Mapping[str, str]] = {
         DEFAULT: force_raw_images
         image_cache: remove_unused_resized_minimum_age_seconds
         glance: enable_rbd_download rbd_*""",
-    "Neutron gives each port its MTU and its QoS rules": "os_vif_ovs: network_device_mtu default_qos_type",
     "the libvirt driver does not use the feature that it configures, or refuses requests for it": """
-        libvirt: quobyte_* smbfs_* vzstorage_* tx_queue_size
+        libvirt: quobyte_* smbfs_* vzstorage_*
         os_brick: lightos_*
-        os_vif_ovs: ovsdb_interface
         os_vif_linux_bridge: *""",
     "it only refines an unsupported option": """
-        DEFAULT: key injected_network_template
+        DEFAULT: injected_network_template
         api: neutron_default_project_id
         ephemeral_storage_encryption: cipher default_format key_size
         libvirt: images_volume_group sparse_logical_volumes volume_clear volume_clear_size
             cpu_power_management_strategy cpu_power_governor_*
-        vnc: vencrypt_*
         workarounds: qemu_monitor_announce_self_*
         mdev_* vgpu_* neutron_physnet_*: *
         oslo_middleware_tracing: insecure otlp_* sampling_rate service_name

@@ -226,7 +226,7 @@ class _Reviewer:
         """Return the library that reads an option, or None."""
         group, _, name = key.partition(".")
         library = find_entry(LIBRARIES, key)
-        if key in FACTS or library == "keystoneauth":
+        if key in FACTS or library in ("keystoneauth", "oslo.privsep"):
             return library
         if group in (self._conf.config_source or ()):
             return "oslo.config"

@@ -50,6 +50,7 @@ NEUTRON = (
         secret=True,
         help="Secret with which Neutron's metadata proxy signs its requests.",
     ),
+    cfg.StrOpt("ovs_bridge", default="br-int", help="Open vSwitch bridge for ports whose binding names none."),
     cfg.StrOpt(
         "default_floating_pool",
         default="nova",

@@ -68,7 +68,6 @@ def _list_client_rows() -> list[Unsupported]:
 
 _DATABASE_USERS: Final = {"api_database": _CONTROL, "database": _CONTROL, "placement_database": ("placement",)}
 _NO_INJECTION: Final = "hosts never write into the file systems of guests"
-_PLAIN_CONSOLES: Final = "traffic between the console proxy and the hypervisors is not encrypted"
 
 STOPPING: Final = (
     # Where data lives
@@ -93,20 +92,7 @@ STOPPING: Final = (
         lambda value, conf: not value or conf.libvirt.live_migration_with_native_tls,
         "`false`; any with `live_migration_with_native_tls`",
     ),
-    Unsupported("os_vif_ovs.isolate_vif", _LIBVIRT, "a new port has no VLAN tag until Neutron's agent sets one"),
-    Unsupported(
-        "DEFAULT.ssl_only", _PROXY, "the console proxy uses TLS only if [http] cert_file is set",
-        lambda value, conf: not value or conf.http.cert_file, "`false`; any with `[http] cert_file`",
-    ),
-    Unsupported(
-        "console.ssl_minimum_version", _PROXY, "the console proxy accepts TLS 1.2 and later",
-        *_one_of("default", "tlsv1_1", "tlsv1_2"),
-    ),
-    Unsupported("console.ssl_ciphers", _PROXY, "the console proxy accepts Python's default ciphers"),
-    Unsupported(
-        "vnc.auth_schemes", _PROXY, _PLAIN_CONSOLES, lambda value, _conf: "none" in value, "a list with `none`"
-    ),
-    Unsupported("spice.require_secure", _LIBVIRT, _PLAIN_CONSOLES),
+    Unsupported("spice.require_secure", _LIBVIRT, "SPICE traffic to the console proxy is not encrypted"),
     Unsupported("DEFAULT.record", _PROXY, "console sessions are not recorded"),
     *_list_client_rows(),
     # What guests get
@@ -136,7 +122,6 @@ STOPPING: Final = (
     ),
     Unsupported("libvirt.sysinfo_serial", _LIBVIRT, "the serial number of a guest is its server's UUID"),
     Unsupported("libvirt.use_virtio_for_bridges", _LIBVIRT, "interfaces are virtio unless hw_vif_model is set"),
-    Unsupported("neutron.ovs_bridge", _LIBVIRT, "ports join br-int unless Neutron names another bridge"),
     *(
         Unsupported(key, _LIBVIRT, "guests are placed without regard to the NUMA nodes of their networks")
         for key in ("neutron.physnets", "neutron_tunnel.numa_nodes")
@@ -169,11 +154,6 @@ WARNING: Final = (
     Unsupported("libvirt.wait_soft_reboot_seconds", _LIBVIRT, "a soft reboot has its own timeout"),
     Unsupported("DEFAULT.pointer_model", _LIBVIRT, "KVM guests get a USB tablet unless their image says otherwise"),
     Unsupported("compute.max_concurrent_disk_ops", _LIBVIRT, "only builds and snapshots are limited in number"),
-    Unsupported("os_vif_ovs.per_port_bridge", _LIBVIRT, "ports join the integration bridge directly"),
-    Unsupported(
-        "os_vif_ovs.ovsdb_connection", _LIBVIRT, "the agent runs ovs-vsctl, which uses its default socket",
-        *_one_of("tcp:127.0.0.1:6640", "unix:/run/openvswitch/db.sock", "unix:/var/run/openvswitch/db.sock"),
-    ),
     Unsupported(
         "spice.agent_enabled", _LIBVIRT, "guests have no channel for the SPICE agent",
         lambda value, conf: not (value and conf.spice.enabled), "`false`; any without SPICE",
@@ -198,10 +178,9 @@ WARNING: Final = (
         "failed builds always count, unless [filter_scheduler] build_failure_weight_multiplier is 0",
         lambda value, _conf: value != 0, "any but `0`",
     ),
-    Unsupported("vnc.auth_schemes", _PROXY, _PLAIN_CONSOLES),
     Unsupported(
-        "DEFAULT.cert", _PROXY, "the certificate of the console proxy is in [http] cert_file",
-        lambda _value, conf: conf.http.cert_file, "any with `[http] cert_file`",
+        "DEFAULT.cert", _PROXY, "the console proxy serves HTTPS only with ssl_only",
+        lambda _value, conf: conf.ssl_only or conf.http.cert_file, "any with `ssl_only` or `[http] cert_file`",
     ),
     *(
         Unsupported(

@@ -18,7 +18,7 @@ from typing import Any, Final
 from urllib.parse import parse_qs
 
 from kilonova.compute.servers.remote_consoles import FoundConsole
-from kilonova.consoleproxy import static_files
+from kilonova.consoleproxy import static_files, vnc_security
 from kilonova.consoleproxy.guest_connection import connect
 from kilonova.consoleproxy.origin import is_allowed
 from kilonova.consoleproxy.settings import ProxySettings
@@ -36,6 +36,7 @@ ConsoleLookup = Callable[[str], FoundConsole]
 """Looks up the console for a token. Raises a KilonovaError if the token gives no access to one."""
 
 _CHUNK_SIZE: Final = 65536  # bytes
+_GREETING_SECONDS: Final = 30.0
 _SUBPROTOCOL: Final = "binary"
 
 
@@ -91,12 +92,16 @@ class ConsoleProxy:
         token, headers = console.token, dict(scope["headers"])
         if not is_allowed(headers, token.access_url_base, self._settings.origins):
             raise InvalidOrigin(origin=headers[b"origin"].decode("latin-1"))
-        reader, writer = await connect(console.address)
+        security = self._settings.vnc_security if token.console_type == "novnc" else None
+        reader, writer = await connect(console.address, security)
         LOG.info("%s opens the %s console of server %s", client, token.console_type, token.instance_uuid)
         try:
             subprotocol = _SUBPROTOCOL if _SUBPROTOCOL in scope["subprotocols"] else None
             await send({"type": "websocket.accept", "subprotocol": subprotocol})
-            await _relay(receive, send, reader, writer, self._get_session_timeout(token))
+            if security is None or await _greet_vnc_client(receive, send, writer):
+                await _relay(receive, send, reader, writer, self._get_session_timeout(token))
+            with suppress(OSError, RuntimeError):  # the user has closed it
+                await send({"type": "websocket.close"})
         finally:
             writer.close()
 
@@ -134,13 +139,33 @@ async def _relay(
         for task in directions:
             task.cancel()
         await asyncio.gather(*directions, return_exceptions=True)
-    with suppress(OSError, RuntimeError):  # the user has closed it
-        await send({"type": "websocket.close"})
+
+
+async def _greet_vnc_client(receive: Receive, send: Send, writer: StreamWriter) -> bool:
+    """Answer the client's handshake in place of the guest, and return whether it has succeeded."""
+
+    async def read() -> bytes:
+        if (message := await receive())["type"] != "websocket.receive":
+            raise ConnectionResetError("the client has left")
+        return _get_payload(message)
+
+    try:
+        async with asyncio.timeout(_GREETING_SECONDS):
+            rest = await vnc_security.greet_client(read, lambda data: send({"type": "websocket.send", "bytes": data}))
+    except OSError as error:
+        LOG.info("The handshake with a VNC client failed: %s", str(error) or type(error).__name__)
+        return False
+    writer.write(rest)
+    return True
+
+
+def _get_payload(message: Message) -> bytes:
+    return bytes(message.get("bytes") or (message.get("text") or "").encode())
 
 
 async def _forward_to_guest(receive: Receive, writer: StreamWriter) -> None:
     while (message := await receive())["type"] == "websocket.receive":
-        writer.write(message.get("bytes") or (message.get("text") or "").encode())
+        writer.write(_get_payload(message))
         await writer.drain()
 
 

@@ -7,6 +7,7 @@ from asyncio import StreamReader, StreamWriter
 from typing import Final
 
 from kilonova.bus.consoles import ConsoleAddress
+from kilonova.consoleproxy.vnc_security import VncSecurity, authenticate
 from kilonova.core.errors import Unavailable
 
 _CONNECT_SECONDS: Final = 10.0
@@ -18,8 +19,11 @@ class ConsoleUnreachable(Unavailable):
     code, message = "console_silent", "The console at {address} cannot be reached: {reason}."
 
 
-async def connect(address: ConsoleAddress) -> tuple[StreamReader, StreamWriter]:
-    """Open a TCP or Unix socket connection to a guest's console. Raises ConsoleUnreachable if that fails."""
+async def connect(address: ConsoleAddress, security: VncSecurity | None = None) -> tuple[StreamReader, StreamWriter]:
+    """Open a TCP or Unix socket connection to a guest's console. Raises ConsoleUnreachable if that fails.
+
+    security: if given, the connection is returned after the security handshake of VNC.
+    """
     writer = None
     try:
         async with asyncio.timeout(_CONNECT_SECONDS):
@@ -29,6 +33,8 @@ async def connect(address: ConsoleAddress) -> tuple[StreamReader, StreamWriter]:
                 reader, writer = await asyncio.open_connection(address.host, address.port)
             if address.path is not None:
                 await _send_http_connect(address.path, reader, writer)
+            if security is not None:
+                await authenticate(security, reader, writer)
     except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # a TimeoutError is an OSError
         if writer is not None:
             writer.close()

@@ -8,9 +8,11 @@ from typing import Any
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import remote_consoles
+from kilonova.conf.config_files import escape
 from kilonova.conf.http_server import build_server_url
+from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
-from kilonova.consoleproxy.settings import from_conf
+from kilonova.consoleproxy.settings import from_conf, restrict_tls
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.wiring.process_components import Cloud, Part, mount_apps
@@ -22,6 +24,10 @@ ALL_IN_ONE_PATH = "/console"
 
 def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     """Assemble the console proxy process, listening on `host` and `port`."""
+    if conf.ssl_only and not conf.http.cert_file:
+        use_proxy_certificate(conf)
+    if (settings := load_server_settings(conf)).tls is not None:
+        restrict_tls(settings.tls, conf)
     has_api_database = conf.api_database.connection or Path(conf.state_path, "api.db").exists()
     local = conf.database.connection and not has_api_database  # as installers configure the proxy of a cell
     shared = open_local_cell(conf) if local else open_region(conf, for_clients=True, of_cell=True)
@@ -31,7 +37,7 @@ def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     except BaseException:
         shared.close()
         raise
-    server = HttpServer(mount_apps({}, lambda: True), host, port, load_server_settings(conf), mounted={"": proxy})
+    server = HttpServer(mount_apps({}, lambda: True), host, port, settings, mounted={"": proxy})
     return Cloud(
         build_server_url(conf, host, port),
         [Part(lambda: None, shared.disconnect), Part(lambda: None, proxy.close)],
@@ -40,8 +46,18 @@ def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     )
 
 
+def use_proxy_certificate(conf: Any) -> None:
+    """Make this process serve HTTPS with `[DEFAULT] cert` and `key`."""
+    conf.set_override("cert_file", escape(conf.cert), group="http")
+    conf.set_override("key_file", escape(conf.key), group="http")
+
+
 def create_console_proxy(conf: Any, api: ApiContext) -> ConsoleProxy:
-    """Create the console proxy's ASGI application."""
+    """Create the console proxy's ASGI application. Raises ConfigError."""
+    if conf.ssl_only and not conf.http.cert_file:
+        raise ConfigError(
+            "[DEFAULT] ssl_only needs [http] cert_file here, because consoles share the port of the APIs."
+        )
     return ConsoleProxy(partial(remote_consoles.find_console, api), from_conf(conf))
 
 

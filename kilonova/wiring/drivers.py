@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import difflib
 import logging
+import os
 from collections.abc import Callable, Mapping
 from importlib import import_module
 from importlib.metadata import entry_points
@@ -39,6 +40,8 @@ def _create_libvirt(conf: Any, directory: Path, sources: Sources) -> Driver:
     from kilonova.virt.libvirt.host import compute_id, python_binding
     from kilonova.virt.libvirt.host.connection import Connection
     from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+    from kilonova.virt.libvirt.network.settings import load_os_vif_settings
+    from kilonova.virt.libvirt.privileged import as_root
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
     if (reason := python_binding.get_import_error()) is not None:
@@ -55,6 +58,8 @@ def _create_libvirt(conf: Any, directory: Path, sources: Sources) -> Driver:
         node_uuid=compute_id.load(conf.host, directory, conf.config_file or ()),
         peer_uri=settings.get_peer_uri(address),
         address=address,
+        run=as_root.run,
+        os_vif=load_os_vif_settings(conf),
     )
     try:
         host.connection.get()
@@ -63,6 +68,8 @@ def _create_libvirt(conf: Any, directory: Path, sources: Sources) -> Driver:
             f"libvirt does not answer at {uri}. Start libvirtd, and check that this user may "
             "connect to it and that [libvirt] connection_uri is right."
         ) from error
+    if os.geteuid() != 0 and uri.partition("?")[0].endswith("/system"):
+        as_root.enable_helper(conf.config_file or ())
     return LibvirtDriver([host])
 
 

@@ -93,7 +93,7 @@ def test_a_suspended_guest_gets_its_tap_back_after_a_reboot_of_the_host(hosts: H
     spec, host = hosts.guest(vifs=(hosts.port(),)), driver.hypervisor(HOST)
     driver.start(HOST, spec)
     driver.power(HOST, spec.uuid, "suspended", 0)
-    interfaces.unplug(host, spec.vifs[0])
+    interfaces.unplug_guest(host, spec.uuid, spec.vifs)
     with closing(hosts.driver()) as after:
         assert watched(after).get(timeout=PATIENCE) == (states.POWER_SUSPENDED, CHANGED_WHILE_AGENT_DOWN)
         after.power(HOST, spec.uuid, "running", 0)

@@ -17,8 +17,8 @@ from tests.support.waiting import wait_until
 CONFIG = """[DEFAULT]
 compute_driver = fake.FakeDriver
 use_journal = true
-ssl_only = true
-ignored_options = ssl_only
+record = file
+ignored_options = record
 state_path = /var/lib/nova
 [libvirt]
 images_type = rbd
@@ -66,14 +66,14 @@ def test_the_terminal_shows_what_has_no_effect(cloud):
     assert "Warning: nova.conf:10: [quota] coers is unknown" in text
     assert 'Warning: nova.conf:20: [pci] device_spec {"vendor_id":"1af4"} matches no device' in text
     assert text.count("Warning: policy.yaml:1: The rule os_compute_api:server:create is unknown") == 1
-    assert "Note: These options have no effect here: [DEFAULT] ssl_only, [DEFAULT] state_path, [keystone_" in text
+    assert "Note: These options have no effect here: [DEFAULT] record, [DEFAULT] state_path, [keystone_" in text
     assert cloud.said() == ""
 
 
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("[vnc]\nauth_schemes = vencrypt", "[vnc] auth_schemes = vencrypt is not supported"),
+        ("[vnc]\nauth_schemes = vencrypt", "[vnc] auth_schemes = vencrypt needs [vnc] vencrypt_ca_certs"),
         ("[oslo_policy]\npolicy_file = none.yaml", "[oslo_policy] policy_file names none.yaml, which does not exist"),
         ("[DEFAULT]\nreserved_huge_pages = node:0,size:2MB,count:many", "[DEFAULT] reserved_huge_pages node:0,"),
         ("[compute]\ncpu_shared_set = 0-3;5", "[compute] cpu_shared_set cannot be used"),

@@ -107,8 +107,10 @@ def _load(name: str, arguments: argparse.Namespace) -> tuple[Any, Review]:
 
 def _apply_proxy_options(program: Program, conf: Any, arguments: argparse.Namespace) -> set[str]:
     """Read Nova's options of a console proxy into `conf`, and return the keys that need no review."""
+    from kilonova.conf.applications import DECLARED
     from kilonova.conf.config_files import escape, format_key, read_assignments, read_value
     from kilonova.conf.nova_options import add_deprecated_names, build_option
+    from kilonova.wiring.consoleproxy import use_proxy_certificate
 
     keys = {part: f"{program.listen}_{part}" for part in ("host", "port")}
     keys |= {name: f"DEFAULT.{name}" for name in _PROXY_OPTIONS}
@@ -116,7 +118,8 @@ def _apply_proxy_options(program: Program, conf: Any, arguments: argparse.Namesp
     for flag, key in keys.items():
         section, _, option = key.partition(".")
         group = None if section == "DEFAULT" else section
-        conf.register_opts(add_deprecated_names(section, [build_option(key)]), group=group)
+        if key not in DECLARED:
+            conf.register_opts(add_deprecated_names(section, [build_option(key)]), group=group)
         if (given := getattr(arguments, flag)) is not None:
             try:
                 conf.set_override(option, escape(given), group=group)
@@ -128,8 +131,7 @@ def _apply_proxy_options(program: Program, conf: Any, arguments: argparse.Namesp
     if arguments.record:
         raise ConfigError("--record is not supported, because console sessions are not recorded.")
     if conf.ssl_only and (arguments.cert or not conf.http.cert_file):
-        conf.set_override("cert_file", escape(conf.cert), group="http")
-        conf.set_override("key_file", escape(conf.key), group="http")
+        use_proxy_certificate(conf)
     if (arguments.cert or arguments.key) and not conf.ssl_only:
         raise ConfigError("--cert and --key need --ssl_only, because one port cannot serve both HTTP and HTTPS.")
     proxies = (one.listen for one in PROGRAMS.values() if one.listen)

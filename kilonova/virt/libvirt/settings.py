@@ -47,6 +47,8 @@ class LibvirtSettings:
     disk_cachemodes: tuple[str, ...] = option("libvirt.disk_cachemodes")
     hw_disk_discard: str | None = option("libvirt.hw_disk_discard")
     rx_queue_size: int | None = option("libvirt.rx_queue_size")
+    tx_queue_size: int | None = option("libvirt.tx_queue_size")
+    ovs_bridge: str = option("neutron.ovs_bridge")
     max_queues: int | None = option("libvirt.max_queues")
     rng_dev_path: str = option("libvirt.rng_dev_path")
     mem_stats_period_seconds: int = option("libvirt.mem_stats_period_seconds")

@@ -27,7 +27,7 @@ echo "127.0.0.1 localhost" >/run/hosts
 mount --bind /run/hosts /etc/hosts
 
 ovsdb-tool create /var/lib/openvswitch/conf.db
-ovsdb-server /var/lib/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock --detach
+ovsdb-server /var/lib/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock --remote=ptcp:6640:127.0.0.1 --detach
 ovs-vsctl --no-wait init
 ovs-vswitchd --pidfile --detach --verbose=console:err
 ovs-vsctl add-br br-int -- set Bridge br-int datapath_type=netdev # needs no kernel module

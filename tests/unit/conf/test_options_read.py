@@ -21,7 +21,7 @@ PACKAGE = Path(kilonova.__file__).parent
 # This list may only shrink: each entry is a promise to an operator that is not kept yet.
 UNREAD: frozenset[tuple[str, str]] = frozenset()
 
-READ_WHOLE = {"cors"}  # handed to oslo.middleware as a whole (kilonova.http.middleware)
+READ_WHOLE = {"cors", "os_vif_ovs"}  # handed to oslo.middleware and to os-vif as a whole
 
 
 @cache
@@ -127,7 +127,8 @@ def only_copied(texts: tuple[str, ...]) -> set[str]:
 
 
 def test_no_option_is_only_copied_into_settings_that_nobody_reads() -> None:
-    declared = {option.dest for rows in APPLICATIONS.values() for options in rows.values() for option in options}
+    groups = (options for rows in APPLICATIONS.values() for group, options in rows.items() if group not in READ_WHOLE)
+    declared = {option.dest for options in groups for option in options}
     assert only_copied(sources()) & declared == set()
 
 

@@ -47,16 +47,13 @@ def list_stopped(*files):
         (f"{LIBVIRT}[libvirt]\ninject_key = true\ninject_partition = -1", ["agent"]),
         ("[DEFAULT]\ncompute_driver = other.module:make\n[libvirt]\nimages_type = lvm", []),
         ("[DEFAULT]\ncompute_driver = ironic.IronicDriver\nignored_options = compute_driver", ["agent"]),
-        ("[DEFAULT]\nssl_only = true", ["consoleproxy"]),
-        ("[DEFAULT]\nssl_only = true\n[http]\ncert_file = a.pem", []),
-        ("[vnc]\nauth_schemes = vencrypt", ["consoleproxy"]),
-        ("[vnc]\nauth_schemes = vencrypt,none", []),
+        ("[DEFAULT]\nrecord = file", ["consoleproxy"]),
         ("[placement_database]\nconnection_parameters = ssl_ca=a.pem", ["placement"]),
         (
-            f"{LIBVIRT}ssl_only = true\nignored_options = ssl_only, libvirt.images_type\n[libvirt]\nimages_type = lvm",
+            f"{LIBVIRT}record = file\nignored_options = record, libvirt.images_type\n[libvirt]\nimages_type = lvm",
             [],
         ),
-        (f"{LIBVIRT}ssl_only = true\nignored_options = DEFAULT.ssl_only\n[libvirt]\nimages_type = lvm", ["agent"]),
+        (f"{LIBVIRT}record = file\nignored_options = DEFAULT.record\n[libvirt]\nimages_type = lvm", ["agent"]),
     ],
 )
 def test_an_unsupported_value_stops_only_the_processes_that_it_concerns(write, text, stopped):
@@ -64,10 +61,10 @@ def test_an_unsupported_value_stops_only_the_processes_that_it_concerns(write, t
 
 
 def test_the_value_that_counts_is_that_of_the_last_file_or_the_environment(write, monkeypatch):
-    on, off = write("[DEFAULT]\nssl_only = true", "on.conf"), write("[DEFAULT]\nssl_only = false", "off.conf")
+    on, off = write("[DEFAULT]\nrecord = file", "on.conf"), write("[DEFAULT]\nrecord =", "off.conf")
     assert (list_stopped(on, off), list_stopped(off, on)) == ([], ["consoleproxy"])
-    monkeypatch.setenv("OS_DEFAULT__SSL_ONLY", "true")
-    assert review(load(warn=False), PROCESSES).errors[0].startswith("OS_DEFAULT__SSL_ONLY: [DEFAULT] ssl_only = true")
+    monkeypatch.setenv("OS_DEFAULT__RECORD", "file")
+    assert review(load(warn=False), PROCESSES).errors[0].startswith("OS_DEFAULT__RECORD: [DEFAULT] record = file")
 
 
 def test_novas_defaults_stop_nothing(write):
@@ -100,13 +97,13 @@ def test_a_wsgi_application_does_not_serve_with_such_a_value(write, monkeypatch,
 
 
 def test_harmless_options_share_a_line_and_others_have_their_own(write, caplog):
-    text = "[conductor]\nworkers = 4\n[libvirt]\nimages_type = lvm\n[cache]\nenabled = true\n[DEFAULT]\nssl_only = 1\n"
+    text = "[conductor]\nworkers = 4\n[libvirt]\nimages_type = lvm\n[cache]\nenabled = true\n[DEFAULT]\nrecord = file\n"
     with caplog.at_level(logging.INFO):
         review(load([write(text)], warn=False), ["agent"]).log()
     assert caplog.messages == [
         "nova.conf:4: [libvirt] images_type = lvm is not supported, because local disks are files or RBD"
         " images; it would stop an agent with libvirt.",
-        "These options have no effect here: [conductor] workers, [cache] enabled, [DEFAULT] ssl_only.",
+        "These options have no effect here: [conductor] workers, [cache] enabled, [DEFAULT] record.",
     ]
 
 
@@ -179,7 +176,7 @@ def test_config_check_classifies_each_option_for_the_chosen_services(write, caps
     ("installer", "unsupported"),
     [
         ("kolla-ansible", "novncproxy_host novncproxy_port api_servers skip_cpu_compare_on_dest"),
-        ("openstack-ansible", "auth_schemes"),
+        ("openstack-ansible", ""),
         ("openstack-helm", ""),
         ("devstack", "pointer_model libvirt_disable_apic"),
         ("install-guide", "api_servers"),

@@ -7,20 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import cpu, machine, peripherals, properties, storage
-from kilonova.virt.libvirt.domain_xml.elements import add, put, to_text
+from kilonova.virt.libvirt.domain_xml.elements import add, to_text
+from kilonova.virt.libvirt.domain_xml.interface import build_interface
 from kilonova.virt.libvirt.guest import domains, nova_metadata
 from kilonova.virt.libvirt.guest.domain_metadata import Record, to_element
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.network import sr_iov
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
-
-_MAX_TAP_QUEUES: Final = 256
 
 
 def build_domain_xml(
@@ -50,7 +47,7 @@ def build_domain_xml(
     cpu.add_cpus(domain, host.settings, spec, cells)
     machine.add_machine(domain, host, spec, drives)
     storage.add_disks(devices, host, spec, drives)
-    devices.extend([_build_interface(host, spec, vif) for vif in spec.vifs])
+    devices.extend([build_interface(host, spec, vif) for vif in spec.vifs])
     storage.add_shares(domain, mounts)
     properties.apply(properties.DOMAIN_PROPERTIES, spec, domain)
     peripherals.add_peripherals(domain, host, spec, serial_port)
@@ -63,30 +60,5 @@ def build_disk_xml(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Colle
 
 
 def build_interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
-    """Build the XML of an interface to attach. It uses the tap device that `interfaces.plug` creates."""
-    return to_text(_build_interface(host, spec, vif))
-
-
-def count_queues(host: Hypervisor, spec: GuestSpec) -> int:
-    """Return the number of queues of each of the guest's interfaces."""
-    if properties.MULTIQUEUE.get_value(spec) and properties.VIF_MODEL.get_value(spec) == "virtio":
-        return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MAX_TAP_QUEUES)
-    return 1
-
-
-def _build_interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
-    if vif.vif_type in sr_iov.VIF_TYPES:
-        return sr_iov.build_device(vif)
-    model, count = properties.VIF_MODEL.get_value(spec), count_queues(host, spec)
-    interface = ET.Element("interface", type="ethernet")
-    put(interface, "mac/@address", vif.mac or None)
-    add(interface, "target", dev=host.get_tap_name(vif.id), managed="no")
-    add(interface, "model", type=model)
-    add(interface, "rom", enabled="no")  # guests do not boot from the network, and loading iPXE takes time
-    if model == "virtio":
-        put(interface, "mtu/@size", vif.network.mtu)
-        put(interface, "driver/@queues", count if count > 1 else None)
-        put(interface, "driver/@rx_queue_size", host.settings.rx_queue_size)
-        put(interface, "driver/@packed", properties.PACKED_RING.get_value(spec))
-    properties.apply(properties.INTERFACE_PROPERTIES, spec, interface)
-    return interface
+    """Build the XML of an interface to attach."""
+    return to_text(build_interface(host, spec, vif))

@@ -15,6 +15,7 @@ from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.virt.driver import ConsoleUnavailable, GuestFailed, GuestOff
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.privileged import as_root
 
 MAX_OUTPUT_BYTES: Final = 100 * 1024
 MAX_LOG_BYTES: Final = 4 * 1024 * 1024
@@ -28,6 +29,7 @@ def console_output(host: Hypervisor, server: str) -> str:
     """Return the end of the guest's console log, with terminal control sequences removed."""
     domains.get(host, server)
     log = host.get_directory(server).console_log
+    as_root.grant_access(log, _get_rotated_path(log))  # virtlogd creates a new file at each rotation
     newest = _read_tail(log, MAX_OUTPUT_BYTES)
     text = (_read_tail(_get_rotated_path(log), MAX_OUTPUT_BYTES - len(newest)) + newest).decode(errors="replace")
     return _TERMINAL_CONTROL.sub("", text)

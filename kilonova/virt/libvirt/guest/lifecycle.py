@@ -30,6 +30,7 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import dirty_tracking, tpm
 from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import disks, guest_files, shares, volumes
 from kilonova.virt.libvirt.storage.ceph import ownership
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
@@ -202,7 +203,7 @@ def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
             tpm.save(host, server)
         elif domain is not None:  # this guest will not start again
             _delete_logs(host, domain.name())
-        guest_files.delete(host.tpm_path / server)
+        as_root.delete_tpm(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
 

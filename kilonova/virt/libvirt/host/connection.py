@@ -60,7 +60,7 @@ class Connection:
 
     def _connect(self) -> None:
         try:
-            opened = libvirt.open(self.uri)
+            opened = _open(self.uri)
         except libvirt.libvirtError as error:
             if self._failure != str(error):
                 LOG.warning("libvirt cannot be reached at %s: %s", self.uri, error)
@@ -70,6 +70,16 @@ class Connection:
             opened.setKeepAlive(max(1, self._timeout // (_KEEPALIVES + 1)), _KEEPALIVES)
         LOG.info("Connected to libvirt at %s", self.uri)
         self._connection, self._failure = opened, ""
+
+
+def _open(uri: str) -> Any:
+    """Open a connection. For SASL, libvirt takes the credentials from its auth.conf, and asks only for missing ones."""
+
+    def ask(missing: list[Any], _data: None) -> int:
+        return -1 if missing else 0
+
+    names = ("AUTHNAME", "ECHOPROMPT", "REALM", "PASSPHRASE", "NOECHOPROMPT", "EXTERNAL")
+    return libvirt.openAuth(uri, [[getattr(libvirt, f"VIR_CRED_{name}") for name in names], ask, None], 0)
 
 
 @cache

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from kilonova.bus.consoles import ConsoleKind
 from kilonova.virt.driver import Sources
 from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.network.settings import OsVifSettings
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 if TYPE_CHECKING:
@@ -53,6 +54,8 @@ class Hypervisor:
     """The address to which other hosts send a guest's memory and disks."""
     run: Callable[[Sequence[str]], str] = run_locally
     """Runs `ip` or `ovs-vsctl` in the network namespace of libvirt."""
+    os_vif: OsVifSettings | None = None
+    """None: the host plugs ports without os-vif."""
     tap_prefix: str = "tap"
     tap_owner: int | None = None
     """The user who may open the taps, for a libvirt without privileges."""

@@ -67,6 +67,8 @@ def rewrite(running: str, offered: str, directory: str, new_directory: str) -> s
         for device in kind.find_all(domain):
             if (offered_device := theirs.get(kind.get_key(device))) is None:
                 raise CannotMigrate(reason=f"the destination does not offer the {kind.name} {kind.get_key(device)}")
+            if (device.get("type") == "vhostuser") != (offered_device.get("type") == "vhostuser"):  # other features
+                raise CannotMigrate(reason=f"only one host uses vhost-user for the {kind.name} {kind.get_key(device)}")
             device.attrib = dict(offered_device.attrib)
             _replace_children(device, offered_device, kind.of_host)
     return ET.tostring(domain, encoding="unicode")

@@ -13,6 +13,7 @@ import msgspec
 from kilonova.core.errors import KilonovaError
 from kilonova.disk_images import files, subprocesses
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.settings import format_uri_host
 from kilonova.virt.libvirt.storage import image_cache, image_cache_records
 from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, GuestDirectory
@@ -44,6 +45,7 @@ class Origin(msgspec.Struct, frozen=True):
     def for_guest(cls, host: Hypervisor, server: str) -> Origin:
         """Return the location of a guest's directory on this host, from which another host can fetch its files."""
         directory = host.get_directory(server)
+        as_root.grant_access(*(directory.path / name for name in directory.data_files))
         address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
         name = image_cache.get_backing_name(directory.root_disk)
         images = {name: image_cache_records.get_image(host, name) or name} if name else {}

@@ -1,62 +1,61 @@
 """Plugs guests' ports into the host's network, as taps on the bridge that the port binding names.
 
-A tap's alias holds its host and server, so it can be found even if the domain is gone. An SR-IOV port has no tap:
-libvirt passes its PCI function through to the guest.
+A tap's alias holds its host and server, so it can be found even if the domain is gone. SR-IOV and vhost-user ports have
+no tap. A host with os-vif leaves Open vSwitch to `os_vif_ports`; any other host runs `ovs-vsctl`.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection
 from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt.domain_xml import domain
+from kilonova.virt.libvirt.domain_xml.interface import count_queues
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.network import sr_iov
+from kilonova.virt.libvirt.network import bindings, os_vif_ports, sr_iov
+from kilonova.virt.libvirt.network.os_vif_ports import PluggedPort
 
 _BRIDGE_SECONDS: Final = 30.0  # how long to wait for the network service to create a bridge
 _OVS: Final = ("ovs-vsctl", "--timeout=60")
-_INTEGRATION_BRIDGE: Final = "br-int"
 
 
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
-    """Create the port's tap and add it to its bridge. Idempotent. Raises GuestFailed."""
-    if vif.vif_type in sr_iov.VIF_TYPES:
-        return
-    if vif.vif_type not in _JOINS:
-        raise GuestFailed(reason=f"port {vif.id} has the binding type {vif.vif_type}, which this host cannot plug")
-    tap, multi_queue = host.get_tap_name(vif.id), domain.count_queues(host, spec) > 1
+    """Create the port's tap, if it has one, and connect the port to its bridge. Idempotent. Raises GuestFailed."""
+    _check_binding(host, vif)
+    tap, multi_queue = host.get_tap_name(vif.id), count_queues(host, spec) > 1
+    port = PluggedPort.from_vif(host, spec.uuid, vif) if bindings.joins_open_vswitch(vif) else None
     link = _list_links(host).get(tap)
-    if link is None or link.get("linkinfo", {}).get("info_data", {}).get("multi_queue", False) != multi_queue:
-        if link is not None:
-            _delete(host, tap, vif.vif_type)
-        owner = () if host.tap_owner is None else ("user", str(host.tap_owner))
-        host.run(["ip", "tuntap", "add", tap, "mode", "tap", *owner, *(["multi_queue"] if multi_queue else [])])
-    mtu = ("mtu", str(vif.network.mtu)) if vif.network.mtu else ()
-    host.run(["ip", "link", "set", tap, "alias", f"{_get_alias_prefix(host)}{spec.uuid} {vif.vif_type}", *mtu])
-    _JOINS[vif.vif_type](host, spec, vif)
-    host.run(["ip", "link", "set", tap, "up"])
-
-
-def unplug(host: Hypervisor, vif: Vif) -> None:
-    """Delete the port's tap if it exists."""
-    if vif.vif_type in _JOINS:
-        _delete(host, host.get_tap_name(vif.id), vif.vif_type)
+    replugged = host.os_vif is not None and os_vif_ports.read_record(host, tap) != port and not _has_carrier(link)
+    if replugged or (link is not None and _is_multi_queue(link) != multi_queue):
+        _delete(host, tap, vif.vif_type if port is None else "ovs")
+        link = None
+    if port is not None and host.os_vif is not None:
+        os_vif_ports.write_record(host, port)
+    if bindings.has_tap(vif):
+        if link is None:
+            owner = () if host.tap_owner is None else ("user", str(host.tap_owner))
+            host.run(["ip", "tuntap", "add", tap, "mode", "tap", *owner, *(["multi_queue"] if multi_queue else [])])
+        mtu = ("mtu", str(vif.network.mtu)) if vif.network.mtu else ()
+        host.run(["ip", "link", "set", tap, "alias", f"{_get_alias_prefix(host)}{spec.uuid} {vif.vif_type}", *mtu])
+    if port is not None:
+        (_join_with_ovs_vsctl if host.os_vif is None else _join_with_os_vif)(host, port)
+    elif vif.vif_type == "bridge":
+        _join_linux_bridge(host, vif)
+    if bindings.has_tap(vif):
+        host.run(["ip", "link", "set", tap, "up"])
 
 
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
-    """Delete a guest's tap devices, except those of the ports in `keep`.
+    """Disconnect a guest's ports and delete their taps, except for the ports in `keep`.
 
-    known: the guest's ports according to its domain metadata. A tap device that now belongs to another guest is not
-    deleted.
+    known: the guest's ports according to its domain metadata. A port that now belongs to another guest stays.
     """
-    taps = {
-        host.get_tap_name(vif.id): (server, str(vif.vif_type)) for vif in known if vif.vif_type in _JOINS
-    } | list_taps(host)
+    taps = {host.get_tap_name(vif.id): (server, str(vif.vif_type)) for vif in known if bindings.has_tap(vif)}
+    taps |= {tap: (port.server, "ovs") for tap, port in os_vif_ports.list_records(host).items()} | list_taps(host)
     retained = {host.get_tap_name(vif.id) for vif in keep}
     for tap, (owner, vif_type) in taps.items():
         if owner == server and tap not in retained:
@@ -75,7 +74,7 @@ def list_taps(host: Hypervisor) -> dict[str, tuple[str, str]]:
 
 def list_links_with_carrier(host: Hypervisor) -> set[str]:
     """Return the names of the links that have a carrier. A tap has one while a process has it open."""
-    return {name for name, link in _list_links(host).items() if "LOWER_UP" in link.get("flags", ())}
+    return {name for name, link in _list_links(host).items() if _has_carrier(link)}
 
 
 def find_element(domain: ET.Element, vif: Vif) -> ET.Element | None:
@@ -83,7 +82,7 @@ def find_element(domain: ET.Element, vif: Vif) -> ET.Element | None:
 
     It is not matched by MAC address, which is unique only within a network.
     """
-    if vif.vif_type in sr_iov.VIF_TYPES:
+    if bindings.is_pci_function(vif):
         return sr_iov.find(domain, vif)
     for interface in domain.iterfind("devices/interface"):
         if any(target.get("dev", "").endswith(vif.id[:11]) for target in interface.iterfind("target")):
@@ -99,37 +98,63 @@ def _list_links(host: Hypervisor) -> dict[str, Any]:
     return {link["ifname"]: link for link in json.loads(host.run(["ip", "-json", "-details", "link", "show"]))}
 
 
+def _has_carrier(link: dict[str, Any] | None) -> bool:
+    return link is not None and "LOWER_UP" in link.get("flags", ())
+
+
+def _is_multi_queue(link: dict[str, Any]) -> bool:
+    return bool(link.get("linkinfo", {}).get("info_data", {}).get("multi_queue"))
+
+
+def _check_binding(host: Hypervisor, vif: Vif) -> None:
+    if not (bindings.has_tap(vif) or bindings.is_vhost_user(vif) or bindings.is_pci_function(vif)):
+        raise GuestFailed(reason=f"port {vif.id} has the binding type {vif.vif_type}, which this host cannot plug")
+    plain = bindings.has_tap(vif) and not bindings.is_hybrid(vif)
+    if host.os_vif is None and bindings.joins_open_vswitch(vif) and not plain:
+        raise GuestFailed(reason=f"port {vif.id} needs os-vif, and the host's Kilonova lacks the extra ports")
+
+
 def _delete(host: Hypervisor, tap: str, vif_type: str | None) -> None:
-    if vif_type == "ovs":  # its database keeps the port also over a reboot of the host
-        host.run([*_OVS, "--if-exists", "del-port", tap])
+    """Open vSwitch's database keeps a port also over a reboot of the host, when its tap is gone."""
+    if host.os_vif is not None and (vif_type == "ovs" or os_vif_ports.read_record(host, tap)):
+        os_vif_ports.unplug(host, tap)
+    elif vif_type == "ovs" and host.run([*_OVS, "--bare", "--columns=name", "find", "Port", f"name={tap}"]).strip():
+        bridge = host.run([*_OVS, "port-to-br", tap]).strip()
+        removal = ("del-br", bridge) if bridge.startswith(bindings.TRUNK_BRIDGE_PREFIX) else ("del-port", tap)
+        host.run([*_OVS, "--if-exists", *removal])
     if tap in _list_links(host):
         host.run(["ip", "link", "delete", tap])
+    if host.os_vif is not None:
+        os_vif_ports.delete_record(host, tap)
 
 
-def _join_linux_bridge(host: Hypervisor, _spec: GuestSpec, vif: Vif) -> None:
+def _join_linux_bridge(host: Hypervisor, vif: Vif) -> None:
     bridge = vif.details.get("bridge_name") or f"brq{vif.network.id[:11]}"
     if not domains.wait_until(lambda: bridge in _list_links(host), _BRIDGE_SECONDS):
         raise GuestFailed(reason=f"the network service has not made the bridge for port {vif.id}")
     host.run(["ip", "link", "set", host.get_tap_name(vif.id), "master", bridge])
 
 
-def _join_open_vswitch(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
-    """Add the tap to an Open vSwitch bridge, with the external ids by which Neutron and OVN identify it."""
-    if vif.details.get("ovs_hybrid_plug"):  # without that bridge, no security group would apply
-        raise GuestFailed(reason="Neutron's iptables_hybrid firewall is not supported; use its openvswitch firewall")
-    tap, bridge = host.get_tap_name(vif.id), vif.details.get("bridge_name") or _INTEGRATION_BRIDGE
-    external_ids = {"iface-id": vif.id, "iface-status": "active", "attached-mac": vif.mac, "vm-uuid": spec.uuid}
+def _join_with_os_vif(host: Hypervisor, port: PluggedPort) -> None:
+    bridge, inner, outer = map(port.get_link_name, ("qbr", "qvb", "qvo"))
+    veth = _list_links(host).get(inner) if port.hybrid else None
+    if veth is not None and (veth.get("master") != bridge or not os_vif_ports.find_bridge(host, outer)):
+        host.run(["ip", "link", "delete", inner])  # os-vif takes the veth pair of a killed agent for a plugged port
+    os_vif_ports.plug(host, port)
+    if port.hybrid:
+        host.run(["ip", "link", "set", host.get_tap_name(port.id), "master", bridge])
+
+
+def _join_with_ovs_vsctl(host: Hypervisor, port: PluggedPort) -> None:
+    """Add the tap to its bridge, with the external ids by which Neutron and OVN identify it."""
+    tap, commands = host.get_tap_name(port.id), []
+    external_ids = {"iface-id": port.id, "iface-status": "active", "attached-mac": port.mac, "vm-uuid": port.server}
+    if port.bridge.startswith(bindings.TRUNK_BRIDGE_PREFIX):
+        external_ids["bridge_name"] = port.bridge
+        datapath = f"datapath_type={port.datapath_type or 'system'}"
+        commands = ["--may-exist", "add-br", port.bridge, "--", "set", "Bridge", port.bridge, datapath, "--"]
     columns = [f"external-ids:{key}={json.dumps(value)}" for key, value in external_ids.items()]
-    columns += [f"mtu_request={vif.network.mtu}"] if vif.network.mtu else []
-    if bridge.startswith("tbr-"):  # the bridge of a trunk is created here, and deleted by Neutron
-        datapath = f"datapath_type={vif.details.get('datapath_type') or 'system'}"
-        host.run([*_OVS, "--may-exist", "add-br", bridge, "--", "set", "Bridge", bridge, datapath])
-    host.run([*_OVS, "--may-exist", "add-port", bridge, tap, "--", "set", "Interface", tap, *columns])
-
-
-_JOINS: Final[Mapping[str | None, Callable[[Hypervisor, GuestSpec, Vif], None]]] = {
-    "bridge": _join_linux_bridge,
-    "ovs": _join_open_vswitch,
-    "tap": lambda _host, _spec, _vif: None,  # the network service routes it
-}
-"""The function that connects a tap to its network, by the port's `binding:vif_type`."""
+    columns += [f"mtu_request={port.mtu}"] if port.mtu else []
+    host.run(
+        [*_OVS, "--", *commands, "--may-exist", "add-port", port.bridge, tap, "--", "set", "Interface", tap, *columns]
+    )

@@ -20,6 +20,7 @@ from typing import Final
 
 from kilonova.disk_images import checks, download, files, qemu_img
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import image_cache_records
 from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, GuestDirectory
 
@@ -170,4 +171,5 @@ def _is_space_low(host: Hypervisor) -> bool:
 
 def _mark_used(path: Path) -> None:
     with suppress(PermissionError):  # libvirt may have given the file to QEMU's user
+        as_root.grant_access(path)
         os.utime(path)

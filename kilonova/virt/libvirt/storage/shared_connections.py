@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kilonova.disk_images import files
-from kilonova.virt.libvirt.host.hypervisor import Hypervisor, run_locally
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import guest_files
 
 
@@ -80,7 +81,7 @@ def mount(host: Hypervisor, reference: ConnectionReference, export: str, *option
             reference.details_file.write_text(str(point))
             if not os.path.ismount(point):
                 point.mkdir(parents=True, exist_ok=True)
-                run_locally(["mount", *options, "--source", export, "--target", str(point)])
+                as_root.run(["mount", *options, "--source", export, "--target", str(point)])
     except Exception:
         unmount(reference)
         raise
@@ -92,7 +93,7 @@ def unmount(reference: ConnectionReference) -> None:
     with reference.release() as last:
         if last and reference.details_file.exists() and (point := reference.details_file.read_text()):
             if os.path.ismount(point):
-                run_locally(["umount", point])
+                as_root.run(["umount", point])
             if os.path.isdir(point):
                 os.rmdir(point)
 

@@ -1,0 +1,67 @@
+"""Builds the XML of a guest's network interfaces.
+
+A tap's XML does not depend on what the tap is connected to. So a guest can migrate between hosts that plug it
+differently.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.guest import GuestSpec, Vif
+from kilonova.core.numa.serialization import load_guest
+from kilonova.virt.driver import GuestAborted, GuestFailed
+from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.elements import add, put
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.network import bindings, sr_iov
+
+_MAX_TAP_QUEUES: Final = 256
+_SMALL_PAGE_KB: Final = 4
+
+
+def build_interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
+    """Build the device element of a port, which `interfaces.plug` connects. Raises GuestAborted and GuestFailed."""
+    if bindings.is_pci_function(vif):
+        return sr_iov.build_device(vif)
+    model, count = properties.VIF_MODEL.get_value(spec), count_queues(host, spec)
+    interface = _build_vhost_user(host, spec, vif) if bindings.is_vhost_user(vif) else _build_tap(host, spec, vif)
+    put(interface, "mac/@address", vif.mac or None)
+    add(interface, "model", type=model)
+    add(interface, "rom", enabled="no")  # guests do not boot from the network, and loading iPXE takes time
+    if model == "virtio":
+        put(interface, "mtu/@size", vif.network.mtu)
+        put(interface, "driver/@queues", count if count > 1 else None)
+        put(interface, "driver/@rx_queue_size", host.settings.rx_queue_size)
+        put(interface, "driver/@packed", properties.PACKED_RING.get_value(spec))
+    return interface
+
+
+def count_queues(host: Hypervisor, spec: GuestSpec) -> int:
+    """Return the number of queues of each of the guest's interfaces."""
+    if properties.MULTIQUEUE.get_value(spec) and properties.VIF_MODEL.get_value(spec) == "virtio":
+        return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MAX_TAP_QUEUES)
+    return 1
+
+
+def _build_tap(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
+    interface = ET.Element("interface", type="ethernet")
+    add(interface, "target", dev=host.get_tap_name(vif.id), managed="no")
+    properties.apply(properties.INTERFACE_PROPERTIES, spec, interface)
+    return interface
+
+
+def _build_vhost_user(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
+    """Build a vhost-user interface. The switch must read the guest's memory, which only huge pages share."""
+    cells = load_guest(spec.numa_topology).cells if spec.numa_topology else ()
+    if not cells or any((cell.page_size or 0) <= _SMALL_PAGE_KB for cell in cells):
+        raise GuestFailed(reason=f"port {vif.id} uses vhost-user, which needs huge pages (hw:mem_page_size)")
+    if properties.VIF_MODEL.get_value(spec) != "virtio":
+        raise GuestAborted(reason=f"port {vif.id} uses vhost-user, which needs hw_vif_model virtio")
+    path, mode = bindings.get_socket(vif)
+    interface = ET.Element("interface", type="vhostuser")
+    add(interface, "source", type="unix", path=path, mode=mode)
+    add(interface, "target", dev=bindings.get_vhost_user_name(vif.id))
+    put(interface, "driver/@tx_queue_size", host.settings.tx_queue_size)  # QEMU applies it to no other back end
+    return interface

@@ -1,0 +1,1 @@
+"""What an agent without root does through a privileged helper process."""
