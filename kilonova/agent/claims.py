@@ -1,48 +1,43 @@
-"""Claims dedicated host CPUs, memory pages and PCI devices for guests. A failed claim reschedules the build.
+"""Claims dedicated host CPUs, memory pages, PCI devices and mediated devices. A failed claim reschedules the build.
 
 Claims are not stored separately: they are read from the guests that the driver lists. So no claim can leak, and a
 restart changes nothing. While a guest is being created, its claim is held in memory, so that concurrent builds see the
 claim.
+
+The function of an SR-IOV port is chosen earlier, because Neutron needs its address. That choice is only a reservation:
+other guests avoid the function as long as the host has an alternative, so a reservation never needs to be released.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
 
 import msgspec
 
-from kilonova.agent import hardware
+from kilonova.agent import device_fit, hardware, mdev_claims
+from kilonova.agent.device_fit import ClaimRefused, OfferedHardware
 from kilonova.agent.memory_claims import MemoryClaims
 from kilonova.agent.settings import AgentSettings
-from kilonova.bus.guest import GuestSpec
-from kilonova.core.errors import KilonovaError
-from kilonova.core.numa.fit import add_all_usage
+from kilonova.bus.guest import GuestSpec, Vif
+from kilonova.bus.port_devices import ChoosePortDevices, PortDevices
+from kilonova.core import clock
 from kilonova.core.numa.guest_topology import build_guest_topology
-from kilonova.core.numa.serialization import dump_guest, dump_host, load_guest
-from kilonova.core.numa.topology import HostTopology, Limits
+from kilonova.core.numa.serialization import dump_host
+from kilonova.core.pci import mdev, ports
 from kilonova.core.pci import pools as pci
-from kilonova.core.pci.devices import AssignableDevice
-from kilonova.core.pci.placement import to_addresses
-from kilonova.core.scheduling.host_fit import Fitted, FreeHardware, HardwareRequest, fit
-from kilonova.virt.driver import Driver, Inventory, Pinning, need
+from kilonova.core.scheduling.host_fit import HardwareRequest
+from kilonova.virt.driver import Driver, Inventory, Pinning, need, offers
 from kilonova.virt.host import DedicatedResources
 
+_RESERVATION_S: Final = 900.0  # longer than a build usually waits for its volumes
 
-class ClaimRefused(KilonovaError):
-    """The host no longer has room for the guest's NUMA cells or PCI devices; another host may."""
-
-    code, message = "claim_refused", "The chosen host has no place for the server: {reason}."
-
-
-@dataclass(frozen=True, slots=True)
-class _Hardware:
-    """The NUMA topology and PCI devices that a host offers when it has no guests."""
-
-    topology: HostTopology | None
-    devices: tuple[AssignableDevice, ...]
+Allocator = Callable[[Sequence[DedicatedResources]], DedicatedResources]
+"""A function that chooses resources, given those that others hold. Raises ClaimRefused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,20 +52,27 @@ NO_FREE_RESOURCES = FreeResources()
 
 
 class Claims:
-    """Thread-safe claims of pinned CPUs, huge pages and PCI devices on an agent's hosts."""
+    """Thread-safe claims of pinned CPUs, huge pages, PCI devices and mediated devices on an agent's hosts.
 
-    def __init__(self, driver: Driver, settings: AgentSettings) -> None:
-        self._driver, self.settings = driver, settings
+    placement: tells on which parent devices a server has its mediated devices.
+    """
+
+    def __init__(
+        self, driver: Driver, settings: AgentSettings, placement: mdev_claims.Allocations | None = None
+    ) -> None:
+        self._driver, self.settings, self._placement = driver, settings, placement
         self._inventory = need(driver, Inventory)
         self.memory = MemoryClaims(driver, settings)
         self._lock = threading.Lock()
+        # Both are by host, and then by the id of the server, or of a port that is attached to an existing guest.
         self._pending: dict[str, dict[str, DedicatedResources]] = {}
-        self._hardware_cache: dict[tuple[object, ...], _Hardware] = {}
+        self._reserved: dict[str, dict[str, tuple[float, DedicatedResources]]] = {}
+        self._hardware_cache: dict[tuple[object, ...], OfferedHardware] = {}
 
     def has_dedicated_hardware(self, host: str) -> bool:
         """Return whether the host has a NUMA topology or PCI devices that it can dedicate to guests."""
-        offered_hardware = self._get_hardware(host)
-        return offered_hardware.topology is not None or bool(offered_hardware.devices)
+        offered = self._get_hardware(host)
+        return offered.topology is not None or bool(offered.devices)
 
     @contextmanager
     def claim(
@@ -82,7 +84,7 @@ class Claims:
         *,
         beside: bool = False,
     ) -> Iterator[GuestSpec]:
-        """Reserve a guest's dedicated CPUs, pages and PCI devices while the `with` block creates the guest.
+        """Hold a guest's dedicated CPUs, pages and devices while the `with` block creates the guest.
 
         Yields the guest's spec with these resources filled in. A guest that is already on the host keeps its resources.
         Raises ClaimRefused.
@@ -91,26 +93,67 @@ class Claims:
         providers: the resource providers claimed for each PCI request.
         beside: claim new resources for a second copy of the guest, as in a resize.
         """
-        request = _build_request(guest)
-        if not request:
+        request, classes = _build_request(guest), mdev_claims.list_requested_classes(guest, self.settings.mdev_types)
+        if not request and not (classes and offers(self._driver, Pinning)):
             yield guest
             return
-        with self._lock:
-            held = self._allocate(host, guest.uuid, request, limits, providers, beside)
-            self._pending.setdefault(host, {})[guest.uuid] = held
-        try:
-            offered = self._get_hardware(host).devices
-            unmanaged = {row.device.address for row in offered if row.tags.get("managed") == "false"}
+        offered, slots = self._get_hardware(host), {vif.id: vif.pci_slot for vif in guest.vifs if vif.pci_request}
+        amounts = self._fetch_mdev_amounts(host, guest.uuid, classes, beside) if classes else {}
+
+        def allocate(others: Sequence[DedicatedResources]) -> DedicatedResources:
+            existing = None if beside else _find(others, guest.uuid)
+            if existing is not None:  # the guest is restarted, or the command is repeated
+                return device_fit.keep(existing, slots, others)
+            root = self._inventory.identity(host).uuid if providers else ""
+            held = offered.select(slots).fit(guest.uuid, request, others, limits, providers, root)
+            return replace(held, mdevs=self._choose_mdevs(host, amounts, others))
+
+        with self._hold(host, guest.uuid, allocate) as held:
+            unmanaged = {row.device.address for row in offered.devices if row.tags.get("managed") == "false"}
             yield msgspec.structs.replace(
                 guest,
                 numa_topology=held.numa_topology,
                 pci_devices=held.pci_devices,
                 unmanaged_pci_devices=tuple(address for address in held.pci_devices if address in unmanaged),
+                mdevs=held.mdevs,
             )
-        finally:
+
+    @contextmanager
+    def claim_port(self, host: str, server: str, vif: Vif | None) -> Iterator[None]:
+        """Hold the function of an SR-IOV or vDPA port while the `with` block attaches it. Raises ClaimRefused."""
+        if vif is None or vif.pci_request is None:
+            yield
+            return
+        offered, request = self._get_hardware(host).select({vif.id: vif.pci_slot}), vif.pci_request
+
+        def allocate(others: Sequence[DedicatedResources]) -> DedicatedResources:
+            if (existing := _find(others, server)) is not None and vif.pci_slot in existing.port_devices:
+                return DedicatedResources(vif.id, "", (), (vif.pci_slot,))  # the command is repeated
+            return offered.fit_ports(vif.id, (request,), others)
+
+        with self._hold(host, vif.id, allocate):
+            yield
+
+    def choose_port_devices(self, request: ChoosePortDevices) -> PortDevices:
+        """Choose and reserve a function for each port of a request."""
+        offered = self._get_hardware(request.host).select_cards(request.cards)
+        port_ids = [row.requester for row in request.requests if row.requester]
+        key = port_ids[0] if request.attach else request.server
+
+        def allocate(others: Sequence[DedicatedResources]) -> DedicatedResources:
+            if request.attach:
+                return offered.fit_ports(key, request.requests, others, _find(others, request.server))
+            topology = build_guest_topology(request.vcpus, request.memory_mb, request.extra_specs, request.properties)
+            wanted, root = HardwareRequest(topology, request.requests), self._inventory.identity(request.host).uuid
+            return offered.fit(key, wanted, others, request.limits, request.devices_from, root)
+
+        try:
             with self._lock:
-                if self._pending[host].get(guest.uuid) is held:  # else another start of the guest has taken it over
-                    del self._pending[host][guest.uuid]
+                chosen = self._allocate(request.host, key, allocate)
+                self._reserved.setdefault(request.host, {})[key] = clock.monotonic() + _RESERVATION_S, chosen
+        except ClaimRefused as error:
+            return PortDevices(refusal=error.details["reason"])
+        return PortDevices(dict(zip(port_ids, map(offered.describe, chosen.port_devices), strict=True)))
 
     def get_free_resources(self, hosts: Sequence[str]) -> dict[str, FreeResources]:
         """Return the free NUMA and PCI resources by host. Omits hosts that have none to dedicate."""
@@ -118,78 +161,99 @@ class Claims:
         if not relevant:
             return {}
         held = need(self._driver, Pinning).held(relevant)
-        return {host: self._serialize_free(self._get_hardware(host), held.get(host, ())) for host in relevant}
+        return {host: _serialize_free(self._get_hardware(host), held.get(host, ())) for host in relevant}
 
-    def _allocate(
-        self,
-        host: str,
-        server: str,
-        request: HardwareRequest,
-        limits: Mapping[str, float],
-        providers: Mapping[str, Sequence[str]],
-        beside: bool,
-    ) -> DedicatedResources:
-        existing = {row.server: row for row in need(self._driver, Pinning).held([host]).get(host, ())}
-        if server in existing and not beside:  # the command is repeated, and its guest exists
-            return existing[server]
-        pending = [row for row in self._pending.get(host, {}).values() if row.server != server]
-        others = list(dict.fromkeys((*existing.values(), *pending)))
-        offered_hardware = self._get_hardware(host)
-        ratios = Limits(**limits) if limits else None
-        pack = self.settings.packing_host_numa_cells_allocation_strategy
-        available = self._compute_free_hardware(offered_hardware, others)
-        cards = to_addresses(self._inventory.identity(host).uuid, providers, available.pools) if providers else None
-        fitted = fit(available, request, ratios, providers=cards, pack=pack)
-        if not isinstance(fitted, Fitted):
-            raise ClaimRefused(host=host, reason=str(fitted))
-        topology = "" if fitted.topology is None else dump_guest(fitted.topology)
-        return DedicatedResources(server, topology, self._choose_devices(offered_hardware.devices, fitted, others))
+    @contextmanager
+    def _hold(self, host: str, key: str, allocate: Allocator) -> Iterator[DedicatedResources]:
+        with self._lock:
+            held = self._pending.setdefault(host, {})[key] = self._allocate(host, key, allocate)
+        try:
+            yield held
+        finally:
+            with self._lock:
+                if self._pending[host].get(key) is held:  # else another start of the guest has taken it over
+                    del self._pending[host][key]
 
-    def _get_hardware(self, host: str) -> _Hardware:
+    def _allocate(self, host: str, key: str, allocate: Allocator) -> DedicatedResources:
+        """Choose resources beside those of all guests. Reservations give way if they must, the oldest first."""
+        pending = [row for name, row in self._pending.get(host, {}).items() if name != key]
+        others = device_fit.merge(self._list_held(host), pending)
+        reserved = [
+            (name, entry)
+            for name, entry in self._reserved.get(host, {}).items()
+            if name != key and entry[0] > clock.monotonic()
+        ]
+        attempt = partial(_allocate_beside, allocate, others)
+        for first in range(len(reserved)):
+            if (held := attempt([row for _, (_, row) in reserved[first:]])) is not None:
+                self._reserved[host] = dict(reserved[first:])
+                return held
+        held = allocate(others)
+        self._reserved.pop(host, None)
+        return held
+
+    def _list_held(self, host: str) -> Sequence[DedicatedResources]:
+        return need(self._driver, Pinning).held([host]).get(host, ()) if offers(self._driver, Pinning) else ()
+
+    def _fetch_mdev_amounts(self, host: str, server: str, classes: set[str], beside: bool) -> dict[str, int]:
+        """Return how many mediated devices a new guest gets on each parent device. Raises ClaimRefused."""
+        offered = mdev.list_offered(self._inventory.state(host).mdevs, self.settings.mdev_types)
+        if self._placement is None or classes.isdisjoint(name for _, name in offered):
+            return {}
+        if not beside and _find(self._list_held(host), server) is not None:  # a reboot must work without Placement
+            return {}
+        if not (amounts := mdev_claims.fetch_amounts(self._placement, self._inventory.identity(host), offered, server)):
+            raise ClaimRefused(reason=f"Placement has allocated none of its {min(classes)} to the server")
+        return amounts
+
+    def _choose_mdevs(
+        self, host: str, amounts: Mapping[str, int], others: Sequence[DedicatedResources]
+    ) -> tuple[mdev.MediatedDevice, ...]:
+        if not amounts:
+            return ()
+        held = [device for row in others for device in row.mdevs]
+        chosen = mdev_claims.choose(self._inventory.state(host), self.settings.mdev_types, amounts, held)
+        if chosen is None:
+            raise ClaimRefused(reason="it has too few free mediated devices")
+        return chosen
+
+    def _get_hardware(self, host: str) -> OfferedHardware:
         """Return a host's NUMA topology and PCI devices. Identical hosts, the usual case, share a cache entry."""
         state = self._inventory.state(host)
         kind = (state.vcpus, state.cells, state.devices)
-        offered_hardware = self._hardware_cache.get(kind)
-        if offered_hardware is None:
-            offered_hardware = _Hardware(
-                hardware.build_topology(state, self.settings), hardware.list_assignable_devices(state, self.settings)
+        offered = self._hardware_cache.get(kind)
+        if offered is None:
+            offered = self._hardware_cache[kind] = OfferedHardware(
+                hardware.build_topology(state, self.settings),
+                hardware.list_assignable_devices(state, self.settings),
+                {device.address: device for device in state.devices},
+                self.settings.report_in_placement,
+                self.settings.packing_host_numa_cells_allocation_strategy,
             )
-            self._hardware_cache[kind] = offered_hardware
-        return offered_hardware
+        return offered
 
-    def _compute_free_hardware(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> FreeHardware:
-        topology = offered_hardware.topology
-        if topology is not None:
-            topology = add_all_usage(topology, (load_guest(row.numa_topology) for row in held if row.numa_topology))
-        providers = self.settings.report_in_placement
-        return FreeHardware(
-            topology, pci.build_pools(offered_hardware.devices, _list_used_addresses(held), providers=providers)
-        )
 
-    def _serialize_free(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> FreeResources:
-        available = self._compute_free_hardware(offered_hardware, held)
-        topology = None if available.topology is None else dump_host(available.topology)
-        return FreeResources(topology, pci.to_json(available.pools) if offered_hardware.devices else None)
+def _allocate_beside(
+    allocate: Allocator, others: Sequence[DedicatedResources], reserved: Sequence[DedicatedResources]
+) -> DedicatedResources | None:
+    try:
+        return allocate([*others, *(replace(row, server="") for row in reserved)])
+    except ClaimRefused:
+        return None
 
-    def _choose_devices(
-        self, devices: Sequence[AssignableDevice], fitted: Fitted, others: Sequence[DedicatedResources]
-    ) -> tuple[str, ...]:
-        """Choose the addresses of free devices from the selected PCI pools, lowest first."""
-        families, providers = pci.find_families(devices), self.settings.report_in_placement
-        chosen: list[str] = []
-        for picks in fitted.devices:
-            for kind, count in picks:
-                free = pci.list_free(devices, [*_list_used_addresses(others), *chosen])
-                matching = [row for row in free if pci.get_pool_key(row, families, providers=providers) == kind]
-                chosen += [row.device.address for row in matching[:count]]
-        return tuple(chosen)
+
+def _find(held: Sequence[DedicatedResources], server: str) -> DedicatedResources | None:
+    return next((row for row in held if row.server == server), None)
+
+
+def _serialize_free(offered: OfferedHardware, held: Sequence[DedicatedResources]) -> FreeResources:
+    available = offered.compute_free(held)
+    topology = None if available.topology is None else dump_host(available.topology)
+    return FreeResources(topology, pci.to_json(available.pools) if offered.devices else None)
 
 
 def _build_request(guest: GuestSpec) -> HardwareRequest:
-    extra_specs = guest.flavor.get("extra_specs") or {}
-    topology = build_guest_topology(guest.vcpus, guest.memory_mb, extra_specs, guest.image.properties)
-    return HardwareRequest(topology, guest.pci_requests)
-
-
-def _list_used_addresses(held: Sequence[DedicatedResources]) -> list[str]:
-    return [address for row in held for address in row.pci_devices]
+    extra_specs, properties = guest.flavor.get("extra_specs") or {}, guest.image.properties
+    topology = build_guest_topology(guest.vcpus, guest.memory_mb, extra_specs, properties)
+    of_ports = (ports.with_policy(vif.pci_request, extra_specs, properties) for vif in guest.vifs if vif.pci_request)
+    return HardwareRequest(topology, (*of_ports, *guest.pci_requests))

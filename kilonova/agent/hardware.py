@@ -10,6 +10,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.cpus import MAX_CPUS, CpuSetInvalid, format_mask, parse_option, range_mask
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
+from kilonova.core.pci import mdev
 from kilonova.core.pci.devices import AssignableDevice, DeviceSpecInvalid, PciDevice, list_assignable
 from kilonova.virt.host import CellFacts, HostState
 
@@ -58,6 +59,7 @@ def check_host(state: HostState, settings: AgentSettings) -> None:
     reserved_pages.warn_about_missing_pages(settings.reserved_huge_pages, state.cells)
     _check_placement_tags(settings)
     _check_selected_devices(state.devices, settings)
+    _check_mdev_types(state, settings)
 
 
 def _parse_cpu_sets(settings: AgentSettings, all_cpus: int) -> dict[str, int]:
@@ -129,6 +131,18 @@ def _check_selected_devices(devices: Iterable[PciDevice], settings: AgentSetting
             LOG.warning("[pci] device_spec %s matches no device, or only those of earlier entries", spec.text)
         if spec.tags.get("one_time_use") == "true" and any(device.parent for device in selected):
             raise DeviceSpecInvalid(text=spec.text, why="one_time_use is not possible for virtual functions")
+
+
+def _check_mdev_types(state: HostState, settings: AgentSettings) -> None:
+    offered = {capacity.type for capacity, _ in mdev.list_offered(state.mdevs, settings.mdev_types)}
+    for row in settings.mdev_types:
+        if row.name not in offered:
+            LOG.warning(
+                "[devices] enabled_mdev_types: no device offers %s. Check the host's driver, and device_addresses and "
+                "max_instances in [mdev_%s]; only the first type without device_addresses is used",
+                row.name,
+                row.name,
+            )
 
 
 def _build_cell(

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
 
-from kilonova.agent import hardware
+from kilonova.agent import hardware, mdev_claims
 from kilonova.agent.claims import NO_FREE_RESOURCES, FreeResources
 from kilonova.agent.hardware import get_cpu_sets
 from kilonova.agent.provider_config import ProviderConfigInvalid, find_config
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.resource_reports import HostReport
-from kilonova.core import json
+from kilonova.core import json, memory_encryption
 from kilonova.core.errors import Invalid
+from kilonova.core.pci import mdev
 from kilonova.core.pci.devices import AssignableDevice
 from kilonova.core.pci.placement import get_resource_class, provider_uuid
 from kilonova.core.pci.placement import parse_traits as traits_of
@@ -27,6 +29,7 @@ HYPERTHREADING: Final = "HW_CPU_HYPERTHREADING"
 _ALWAYS: Final = frozenset({"COMPUTE_NODE", "OWNER_NOVA"})
 
 _TRAITS_OF_TAGS: Final = {"live_migratable": "HW_PCI_LIVE_MIGRATABLE", "one_time_use": "HW_PCI_ONE_TIME_USE"}
+_CHILD_SUFFIX: Final = re.compile(r"pci_[0-9a-f]{4,}(_[0-9a-f]{2}){2}_[0-7]|amd_sev(_es|_snp)?")
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 
@@ -43,9 +46,10 @@ class Provider:
     """The desired state of a host's resource provider in Placement.
 
     An allocation_ratio of None keeps the ratio that Placement has, and likewise for the reserved amount.
-    children: the providers of the host's PCI cards.
+    children: the providers of the host's PCI cards, mediated devices and memory encryption.
     absent: standard traits that the host lacks, and that must be removed from the provider.
     configured: the resource classes that come from provider.yaml.
+    exclusive: other resource classes are removed, such as an earlier `mdev_class`.
     """
 
     uuid: str
@@ -56,6 +60,7 @@ class Provider:
     children: tuple[Provider, ...] = ()
     absent: frozenset[str] = frozenset()
     configured: frozenset[str] = frozenset()
+    exclusive: bool = False
 
     @property
     def fingerprint(self) -> bytes:
@@ -101,9 +106,34 @@ def build_provider(
         traits |= {HYPERTHREADING}
     traits |= {name for name, present in state.traits.items() if present}
     cards = build_card_providers(identity, state, settings, used) if settings.report_in_placement else ()
+    children = (
+        *cards,
+        *(_add_configured(row, settings, is_host=False) for row in _build_pools(identity, state, settings)),
+    )
     absent = frozenset(name for name, present in state.traits.items() if not present)
-    provider = Provider(identity.uuid, identity.node, offered, initial, traits, cards, absent)
+    provider = Provider(identity.uuid, identity.node, offered, initial, traits, children, absent)
     return _add_configured(provider, settings, is_host=True)
+
+
+def _build_pools(identity: HostIdentity, state: HostState, settings: AgentSettings) -> Iterator[Provider]:
+    """Build a child provider for each parent of mediated devices and each model of memory encryption, as Nova does."""
+    for capacity, resource_class in mdev.list_offered(state.mdevs, settings.mdev_types):
+        name = mdev_claims.format_provider_name(identity.node, capacity.parent)
+        inventory = {resource_class: _build_inventory(capacity.total, 0, 1.0)}
+        uuid, traits = provider_uuid(identity.uuid, name), frozenset({"OWNER_NOVA"})
+        yield Provider(uuid, name, inventory, {}, traits, exclusive=True)
+    for model, count in sorted(state.encrypted_guests.items()):
+        name = f"{identity.node}_{model.replace('-', '_')}"
+        inventory = {"MEM_ENCRYPTION_CONTEXT": _build_inventory(count, 0, 1.0) | {"max_unit": 1}}
+        traits = frozenset({"OWNER_NOVA", memory_encryption.TRAITS[model]})
+        yield Provider(provider_uuid(identity.uuid, name), name, inventory, {}, traits)
+
+
+def is_own_child(root: Provider, uuid: str, name: str) -> bool:
+    """Return whether a provider in a host's tree is of a kind that the agent manages, unlike those of Neutron."""
+    suffix = name.removeprefix(f"{root.name}_")
+    is_card = uuid in (provider_uuid(root.uuid, suffix), provider_uuid(root.uuid, suffix.lower()))
+    return is_card or (suffix != name and _CHILD_SUFFIX.fullmatch(suffix) is not None)
 
 
 def _add_configured(provider: Provider, settings: AgentSettings, *, is_host: bool) -> Provider:
@@ -171,7 +201,8 @@ def merge_inventory(desired: Provider, existing: Mapping[str, Mapping[str, Any]]
     Each allocation ratio is the configured one, else the existing one, else the initial one. Resource classes that the
     agent does not manage are preserved.
     """
-    merged = {name: dict(row) for name, row in existing.items() if name not in desired.initial_ratios}
+    others = {} if desired.exclusive else existing
+    merged = {name: dict(row) for name, row in others.items() if name not in desired.initial_ratios}
     for name, row in desired.inventory.items():
         ratio = row["allocation_ratio"]
         if ratio is None:

@@ -16,13 +16,13 @@ from typing import Any, Final, Protocol
 
 from kilonova.agent import hardware, inventory
 from kilonova.agent.inventory import Provider
+from kilonova.agent.mdev_claims import Allocations
 from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.provider_config import EVERY_HOST
 from kilonova.agent.settings import AgentSettings
 from kilonova.core import clock, context, seeded_random
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
-from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.driver import Driver, Inventory, Pinning, need
 from kilonova.virt.host import HostState
 
@@ -32,15 +32,14 @@ FIRST_BATCH_SIZE: Final = 40  # hosts whose providers make the agent ready; the 
 _WORKERS: Final = 2
 _TRIES: Final = 4  # generation conflicts per host
 _LIST_ALL: Final = 20  # from this many hosts, listing all providers is cheaper than a request for each
+_HAD_CHILDREN: Final = "child providers"  # key in the agent's state: a host has had some, which may need deleting
 _BACKOFF: Final = (0.2, 0.5, 1.0, 2.0, 5.0, 10.0)  # seconds, while Placement is unreachable
 
 
-class Providers(Protocol):
-    """The part of the Placement client that the resource tracker uses."""
+class Providers(Allocations, Protocol):
+    """The part of the Placement client that the agent uses."""
 
     def ensure_provider(self, uuid: str, name: str, parent: str | None = None) -> int: ...
-
-    def list_providers(self, **filters: Any) -> list[dict[str, Any]]: ...
 
     def delete_provider(self, uuid: str) -> bool: ...
 
@@ -71,6 +70,7 @@ class ResourceTracker:
         self._computed: dict[
             str, tuple[tuple[HostState, bool, frozenset[str]], bytes]
         ] = {}  # inputs and their fingerprint
+        self._had_children = settings.report_in_placement or bool(state.get_value(_HAD_CHILDREN))
         self._disabled: set[str] = set()
         self._full = frozenset[str]()
         self._lock = threading.Lock()
@@ -255,7 +255,7 @@ class ResourceTracker:
         for attempt in range(_TRIES):
             try:
                 self._send(desired)
-                self._send_cards(desired)
+                self._send_children(desired)
                 break
             except Conflict:
                 if attempt == _TRIES - 1:
@@ -269,17 +269,21 @@ class ResourceTracker:
         if self._differs(host):  # disabled or enabled while it was being sent
             self._sync(host)
 
-    def _send_cards(self, desired: Provider) -> None:
-        """Sync a host's PCI child providers, and delete those of cards that are no longer offered."""
-        if not self._settings.report_in_placement:
+    def _send_children(self, desired: Provider) -> None:
+        """Sync a host's child providers, and delete those of devices that are no longer offered.
+
+        A child that exists under its name keeps its UUID, which Nova may have chosen, and so its allocations.
+        """
+        if desired.children and not self._had_children:
+            self._state.set_value(_HAD_CHILDREN, "yes")
+            self._had_children = True
+        if not self._had_children:
             return
-        for card in desired.children:
-            self._send(card, desired.uuid)
-        known = {card.uuid for card in desired.children}
-        for row in self._placement.list_providers(in_tree=desired.uuid):
-            address = row["name"].removeprefix(f"{desired.name}_")
-            ours = row["uuid"] in (provider_uuid(desired.uuid, address), provider_uuid(desired.uuid, address.lower()))
-            if row["uuid"] in known or not ours:
+        existing = {row["name"]: row for row in self._placement.list_providers(in_tree=desired.uuid)}
+        for child in desired.children:
+            self._send(replace(child, uuid=existing.pop(child.name, {}).get("uuid", child.uuid)), desired.uuid)
+        for row in existing.values():
+            if not inventory.is_own_child(desired, row["uuid"], row["name"]):
                 continue
             if self._settings.report_only:
                 LOG.warning("The provider %s would be deleted without [reconcilers] report_only", row["name"])
@@ -287,7 +291,7 @@ class ResourceTracker:
             try:
                 self._placement.delete_provider(row["uuid"])
             except Conflict as error:
-                LOG.error("The card %s is no longer offered but still in use: %s", row["name"], error.text)
+                LOG.error("The provider %s is no longer offered but still in use: %s", row["name"], error.text)
 
     def _send(self, desired: Provider, parent: str | None = None) -> None:
         for name in filter(_is_custom, desired.inventory):

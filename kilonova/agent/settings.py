@@ -10,12 +10,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.agent.consoles import get_proxy_urls
+from kilonova.agent.mdev_types import read_types
 from kilonova.agent.provider_config import ProviderConfig, load_directory
 from kilonova.agent.reserved_pages import ReservedPages, parse_entries
 from kilonova.bus.live_migration import Steering
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
+from kilonova.core.pci.mdev import MdevType
 
 LOG = logging.getLogger(__name__)
 
@@ -53,6 +55,7 @@ class AgentSettings:
     packing_host_numa_cells_allocation_strategy: bool = option("compute.packing_host_numa_cells_allocation_strategy")
     reserved_huge_pages: tuple[ReservedPages, ...] = ()
     device_spec: tuple[DeviceSpec, ...] = ()
+    mdev_types: tuple[MdevType, ...] = ()
     report_in_placement: bool = option("pci.report_in_placement")
     provider_configs: Mapping[str, ProviderConfig] = field(default_factory=dict)
     sqlite_synchronous: str = option("DEFAULT.sqlite_synchronous")
@@ -86,6 +89,7 @@ class AgentSettings:
             cls,
             conf,
             device_spec=devices,
+            mdev_types=read_types(conf),
             provider_configs=configs,
             console_proxies=proxies,
             reserved_huge_pages=pages,

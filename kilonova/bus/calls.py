@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from kilonova.bus import guest_commands, live_migration
+from kilonova.bus import guest_commands, live_migration, port_devices
 from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
@@ -468,7 +468,12 @@ caching_progress = Call("caching_progress", "agent", CacheImages, CachingProgres
 
 CALLS: dict[str, Call[Any, Any]] = {
     row.name: row
-    for row in (*vars(guest_commands).values(), *vars(live_migration).values(), *list(globals().values()))
+    for row in (
+        *vars(guest_commands).values(),
+        *vars(live_migration).values(),
+        *vars(port_devices).values(),
+        *list(globals().values()),
+    )
     if isinstance(row, Call)
 }
 COMMANDS: dict[str, Call[Any, Any]] = {name: row for name, row in CALLS.items() if row.is_command}

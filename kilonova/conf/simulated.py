@@ -17,8 +17,17 @@ OPTS = (
     cfg.ListOpt(
         "pci_devices", default=[],
         help="PCI cards of each simulated host, as preset:count. Presets: gpu (10de:20b5), nvme (144d:a80a), nic "
-        "(8086:1572 with four virtual functions 8086:154c). Guests get the devices that [pci] device_spec offers.",
+        "(8086:1572 with four virtual functions 8086:154c), switchdev (15b3:1017 with four 15b3:1018 for Open "
+        "vSwitch), vdpa (15b3:101d with four vDPA functions 15b3:101e), vgpu (10de:1eb8 with 16 mediated devices "
+        "nvidia-222, 8 nvidia-231 or 2 nvidia-233). Guests get the devices that [pci] device_spec or [devices] "
+        "enabled_mdev_types offers.",
     ),
+    cfg.ListOpt(
+        "memory_encryption", default=[],
+        help="Number of guests with encrypted memory that each simulated host can run, as model:count. Models: "
+        "amd-sev, amd-sev-es, amd-sev-snp.",
+    ),
+    cfg.BoolOpt("tpm", default=False, help="Simulated hosts offer emulated TPMs, with every hw:tpm_secret_security."),
     cfg.IntOpt(
         "guest_cpu_load", default=50, min=0, max=100,
         help="Percentage of the time that each vCPU of a running simulated guest is busy, for compute_monitors.",

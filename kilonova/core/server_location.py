@@ -17,6 +17,7 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     allocations: the server's Placement allocations on that host.
     ports: maps the id of each port with a resource request to its `allocation` and `resources` (see `port_resources`).
     numa_topology, pci_requests: JSON, as in the `instance_extra` table.
+    port_devices: maps the id of each SR-IOV or vDPA port to the binding profile entries of its function on that host.
     """
 
     flavor: FlavorSpec
@@ -28,6 +29,7 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     ports: dict[str, dict[str, Any]] = {}
     numa_topology: str | None = None
     pci_requests: str | None = None
+    port_devices: dict[str, dict[str, Any]] = {}
 
     @property
     def columns(self) -> dict[str, Any]:

@@ -24,9 +24,8 @@ from kilonova.placement import app, policy
 from kilonova.scheduler import registry
 from kilonova.scheduler import settings as scheduler
 from kilonova.sql import urls
-from kilonova.virt.host import HostState
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.virt.simulated.hardware import build_cells, build_devices
+from kilonova.virt.simulated.hardware import build_state
 from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.wiring.drivers import find_factory
 
@@ -79,8 +78,7 @@ def _check_agent(conf: Any, driver: str) -> None:
         hardware.check_options(settings)
         return
     layout, size = SimulatedSettings.from_conf(conf).hardware, conf.simulated
-    cells, devices = build_cells(layout, size.vcpus, size.memory_mb), build_devices(layout)
-    hardware.check_host(HostState(size.vcpus, size.memory_mb, size.local_gb, cells=cells, devices=devices), settings)
+    hardware.check_host(build_state(layout, size.vcpus, size.memory_mb, size.local_gb), settings)
 
 
 def _check_transport(conf: Any) -> None:

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from kilonova.core import aliases
+from kilonova.core import aliases, memory_encryption
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.scheduling.request_spec import RequestSpec
 
@@ -85,19 +85,14 @@ def _get_thread_policy_need(spec: RequestSpec) -> Need:
     return Need(required=trait) if policy == "require" else NOTHING
 
 
-_ENCRYPTION = {
-    "amd-sev": "HW_CPU_X86_AMD_SEV",
-    "amd-sev-es": "HW_CPU_X86_AMD_SEV_ES",
-    "amd-sev-snp": "HW_CPU_X86_AMD_SEV_SNP",
-    "intel-tdx": "HW_CPU_X86_INTEL_TDX",
-}
-
-
 def _get_memory_encryption_need(spec: RequestSpec) -> Need:
-    if not is_enabled(spec, "hw:mem_encryption"):
+    model, traits = (
+        memory_encryption.get_model(spec.flavor.extra_specs, spec.image.properties),
+        memory_encryption.TRAITS,
+    )
+    if model is None:
         return NOTHING
-    model = setting(spec, "hw:mem_encryption_model") or "amd-sev"
-    return Need({"MEM_ENCRYPTION_CONTEXT": 1}, frozenset({_ENCRYPTION.get(model, _ENCRYPTION["amd-sev"])}))
+    return Need({"MEM_ENCRYPTION_CONTEXT": 1}, frozenset({traits.get(model, traits["amd-sev"])}))
 
 
 def _get_pmem_need(spec: RequestSpec) -> Need:

@@ -60,6 +60,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import GuestState
 from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.workflows.action_recorder import ServerRecorder
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
@@ -167,6 +168,9 @@ class Cloud:
     own_volumes: frozenset[str] = frozenset()
     hold_events: bool = False
     number: int = 0
+    hosts: SimulatedSettings = field(default_factory=SimulatedSettings)
+    agent_settings: AgentSettings = field(default_factory=lambda: AgentSettings(periodic_enable=False))
+    scheduler_options: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.clock = TickingClock()
@@ -243,7 +247,9 @@ class Cloud:
             resources_of=sum_resources,
             passwords=PasswordCipher(self.password_keys),
         )
-        scheduler = Scheduler(cells, self.placement, SchedulerSettings(max_attempts=self.max_attempts))
+        scheduler = Scheduler(
+            cells, self.placement, SchedulerSettings(max_attempts=self.max_attempts, **self.scheduler_options)
+        )
         bus.serve(
             "scheduler",
             {
@@ -260,11 +266,10 @@ class Cloud:
 
     def start_agent(self) -> None:
         """Start the agent, which then accepts commands and sends heartbeats."""
-        driver = FaultyDriver(str(self.folder / "guests.db"), hosts=HOSTS, sources=CloudSources(self))
+        driver = FaultyDriver(str(self.folder / "guests.db"), HOSTS, self.hosts, sources=CloudSources(self))
         driver.cloud = self
         self.driver = driver
-        settings = AgentSettings(periodic_enable=False)
-        agent = Agent("agent-1", self.process.bus, driver, self.placement, settings, self.folder)
+        agent = Agent("agent-1", self.process.bus, driver, self.placement, self.agent_settings, self.folder)
         agent._state.store_result = wrap_with_agent_kill(self, agent._state.store_result)  # type: ignore[method-assign]
         agent._stop_serving = self.process.bus.serve("agent", agent.handlers(), address="agent-1")
         self.process.agent = agent

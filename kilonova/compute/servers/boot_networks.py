@@ -2,7 +2,8 @@
 
 The result is a list of interfaces, which the workflow `build` creates later. An interface is a dictionary, because the
 journal stores it: {network: {id, label, mtu}, port: id|None, fixed_ip, tag}. Existing ports may add vnic_type,
-resource_request (as Neutron shows it), and project (see `ports.get_owner_fields`). For dns_domain see `port_dns`.
+resource_request (as Neutron shows it), pci_request (see `port_devices`), and project (see `ports.get_owner_fields`).
+For dns_domain see `port_dns`.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Any
 
 from kilonova.clients.network import NetworkNotFound, PortNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_dns
+from kilonova.compute.servers import port_devices, port_dns
 from kilonova.compute.servers.port_binding import to_vif_network
 from kilonova.compute.servers.port_ownership import get_owner_fields
 from kilonova.core import ids
@@ -202,9 +203,9 @@ def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any
 
 
 def _get_host_requirements(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
-    """Return a port's vnic_type and resource_request. Neutron shows the latter only to service users."""
+    """Return a port's vnic_type, pci_request and resource_request. Neutron shows the last only to service users."""
     kind = port.get("binding:vnic_type", "normal")
-    needs = {} if kind == "normal" else {"vnic_type": kind}
+    needs = {} if kind == "normal" else {"vnic_type": kind} | port_devices.get_request_entry(api, port)
     policies = [port.get(name, "not shown") for name in ("qos_policy_id", "qos_network_policy_id")]
     if any(policies) and QOS_EXTENSIONS & api.network.list_extensions():
         resource_request = api.network.show_port(port["id"]).get("resource_request")

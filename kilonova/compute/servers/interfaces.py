@@ -16,7 +16,7 @@ from kilonova.bus.calls import INTERFACES_UNSUPPORTED, WORKFLOW_OVERRIDDEN
 from kilonova.clients.placement import AllocationRefused
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.crash_safe_call import begin_call
-from kilonova.compute.servers import actions, boot_networks, port_allocations, port_dns
+from kilonova.compute.servers import actions, boot_networks, port_allocations, port_devices, port_dns
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.boot_networks import PortTaken
 from kilonova.compute.servers.lookup import FoundServer, require_cell
@@ -67,13 +67,6 @@ class NoNetwork(Invalid):
     """The request names no network, and the project has none."""
 
     code, message = "no_network", "No specific network was requested and none are available for project {project}."
-
-
-class PortUnsupported(Invalid):
-    """The port needs a device of the host, which is claimed only when a server is created."""
-
-    code = "port_unsupported"
-    message = "Port {port} cannot be attached to an existing server, because it needs {what}. Create a server with it."
 
 
 class InterfaceAttachFailed(KilonovaError):
@@ -195,8 +188,8 @@ def attach(
 ) -> tuple[Port, str]:
     """Bind an existing or new port to the server, and return it with the id of the workflow that plugs it.
 
-    Raises InterfaceInvalid, NoNetwork, PortUnsupported, HostLacksResources, NetworkWithGuarantees, the errors of
-    `actions.check` and `boot_networks.resolve_interfaces`, and Neutron's errors for a rejected port.
+    Raises InterfaceInvalid, NoNetwork, HostLacksResources, NetworkWithGuarantees, the errors of `actions.check`,
+    `boot_networks.resolve_interfaces` and `port_devices.choose`, and Neutron's errors for a rejected port.
     """
     server, cell = require_cell(found)
     _check_request(request)
@@ -204,6 +197,8 @@ def attach(
     entry = _resolve_interface(api, ctx, request, may_attach_external=may_attach_external)
     if "resource_request" in entry:
         entry = port_allocations.select_providers(api, server, entry)
+    if "pci_request" in entry:
+        entry = entry | {"device": port_devices.choose(api, ctx, server, [entry])[entry["port"]]}
     user_port_id, key = entry["port"], ids.new_uuid()
     vif = to_vif(api.network.show_port(user_port_id), entry) if user_port_id else {}
 
@@ -253,10 +248,7 @@ def _resolve_interface(
     resolved = boot_networks.resolve_interfaces(api, ctx, requested, may_attach_external=may_attach_external)
     if not resolved:
         raise NoNetwork(project=ctx.project_id)
-    entry = resolved[0] | {"tag": request.tag}
-    if "vnic_type" in entry:
-        raise PortUnsupported(port=request.port, what=f"a device of the type {entry['vnic_type']}")
-    return entry
+    return resolved[0] | {"tag": request.tag}
 
 
 def _bind(api: ApiContext, database: Database, server: Server, entry: boot_networks.Interface, vif: Vif) -> Port:

@@ -11,6 +11,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
+from kilonova.core.pci.ports import list_requests as list_port_requests
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.core.server import Server
@@ -131,10 +132,14 @@ def build_request_spec(api: ApiContext, server: Server, cell: str, move: Move) -
     if server.host and not move.same_host:
         ignored.append(server.host)
     zone = spec.availability_zone if move.zone is None else move.zone or None
+    of_ports = list_port_requests(
+        server.network_info, (move.flavor or spec.flavor).extra_specs, server.image_properties
+    )
+    of_flavor = move.pci_requests if move.flavor else spec.pci_requests
     return msgspec.structs.replace(
         spec,
         flavor=move.flavor or spec.flavor,
-        pci_requests=move.pci_requests if move.flavor else spec.pci_requests,
+        pci_requests=(*of_ports, *(row for row in of_flavor if row.requester is None)),
         num_instances=1,
         availability_zone=None if move.forced else zone,
         force_hosts=(move.to_host,) if move.forced and move.to_host else (),

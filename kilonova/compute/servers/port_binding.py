@@ -3,7 +3,8 @@
 The row's `network_info` is a list of vifs. A vif is a dictionary with the keys id (of the port), network, mac,
 fixed_ips, floating_ips, vnic_type, vif_type, details, profile, tag, ours (created for the server), active (see
 `is_ready`), and resources (held on the host for the port, see `port_allocations`). A port of another project has the
-key `project` (`ports.get_owner_fields`), and a port that is being detached has the key `detaching`.
+key `project` (`ports.get_owner_fields`), and a port that is being detached has the key `detaching`. An SR-IOV or vDPA
+port has the key `pci_request`, and its profile names the function that the host has chosen (see `port_devices`).
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_dns
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.core.errors import Invalid
+from kilonova.core.pci.ports import get_device, with_device
 from kilonova.core.scheduling.port_resources import get_allocated
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
@@ -79,7 +81,7 @@ def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any
 def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> dict[str, Any]:
     """Bind a user-provided Neutron port to the server and its host, and return the port.
 
-    entry: the requested interface.
+    entry: the requested interface, with the `device` that the host has chosen for an SR-IOV or vDPA port.
     """
     body: dict[str, Any] = {
         "device_id": server.uuid,
@@ -89,18 +91,21 @@ def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> d
     added = port_dns.get_profile_entry(server, entry) | (
         {"allocation": entry["allocation"]} if entry.get("allocation") else {}
     )
-    if added:
-        body["binding:profile"] = (api.network.show_port(port).get("binding:profile") or {}) | added
+    if added or entry.get("device"):
+        profile = api.network.show_port(port).get("binding:profile")
+        body["binding:profile"] = with_device(profile, entry.get("device", {})) | added
     return api.network.update_port(port, body | port_dns.get_bind_attributes(server, entry))
 
 
-def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any) -> dict[str, Any]:
+def move(api: ApiContext, server: Server, port: dict[str, Any], vif: Vif) -> dict[str, Any]:
     """Rebind a port to the server's current host, or unbind it from any host, and return the port.
 
-    Does nothing if the binding is already correct. allocation: the providers of the port's resources on that host; None
-    if it needs none. The update also retries a failed binding and clears `migrating_to`. Raises PortNotFound.
+    Does nothing if the binding is already correct. vif: its profile has the providers of the port's resources and the
+    port's PCI function on that host. The update also retries a failed binding and clears `migrating_to`.
+    Raises PortNotFound.
     """
-    profile = _omit_keys(port.get("binding:profile"), "allocation", MIGRATING_TO)
+    allocation = vif.get("profile", {}).get("allocation")
+    profile = _omit_keys(_with_stored_device(port.get("binding:profile"), vif), "allocation", MIGRATING_TO)
     body = {
         "binding:host_id": server.host,
         "binding:profile": profile | ({"allocation": allocation} if allocation else {}),
@@ -113,6 +118,17 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any)
     if server.host and server.host != port.get("binding:host_id"):
         _delete_inactive_bindings(api, port)
     return api.network.update_port(port["id"], body)
+
+
+def _with_stored_device(profile: dict[str, Any] | None, vif: Vif) -> dict[str, Any]:
+    """Return a port's binding profile with the function that its vif names, which the guest holds on its host."""
+    return with_device(profile, get_device(vif.get("profile"))) if "pci_request" in vif else profile or {}
+
+
+def needs_rebinding(vif: Vif, port: dict[str, Any]) -> bool:
+    """Return whether a port's binding has failed, or names another PCI function than the one that was claimed."""
+    profile = port.get("binding:profile") or {}
+    return port.get("binding:vif_type") == BINDING_FAILED or _with_stored_device(profile, vif) != profile
 
 
 def _delete_inactive_bindings(api: ApiContext, port: dict[str, Any]) -> None:
@@ -149,10 +165,11 @@ def _omit_keys(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
 
 
 def unbind(api: ApiContext, port: dict[str, Any]) -> None:
-    """Clear the device, host and DNS name of a user-provided port. A deleted port is ignored."""
+    """Clear the device, host, PCI function and DNS name of a user-provided port. A deleted port is ignored."""
     body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_dns.get_unbind_attributes(port)
     profile = port.get("binding:profile") or {}
-    if (cleaned := _omit_keys(profile, "allocation", MIGRATING_TO, port_dns.DNS_NAME_PROFILE_KEY)) != profile:
+    cleaned = _omit_keys(with_device(profile, {}), "allocation", MIGRATING_TO, port_dns.DNS_NAME_PROFILE_KEY)
+    if cleaned != profile:
         body["binding:profile"] = cleaned
     try:
         _delete_inactive_bindings(api, port)
@@ -167,8 +184,9 @@ def _get_device_owner(server: Server) -> str:
 
 def to_vif(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
     """Build a server's stored interface record (vif) from a Neutron port. entry: the requested interface."""
-    project = {"project": entry["project"]} if "project" in entry else {}
-    return project | {
+    if entry.get("device"):  # the port may not be bound yet
+        port = port | {"binding:profile": with_device(port.get("binding:profile"), entry["device"])}
+    return {key: entry[key] for key in ("project", "pci_request") if key in entry} | {
         "id": port["id"],
         "network": entry["network"],
         "mac": port["mac_address"],
@@ -227,7 +245,8 @@ def refresh_vif(vif: Vif, port: dict[str, Any] | None) -> Vif:
     """
     if port is None:
         return vif | {"active": True}
-    return vif | to_vif_binding(port) | {"active": is_ready(port)}
+    mac = {"mac": port["mac_address"]} if "pci_request" in vif else {}  # a physical function has its own address
+    return vif | to_vif_binding(port) | mac | {"active": is_ready(port)}
 
 
 def is_detaching(vif: Vif) -> bool:

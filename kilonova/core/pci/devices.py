@@ -37,7 +37,12 @@ class DeviceSpecInvalid(Invalid):
 
 
 class PciDevice(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
-    """One PCI device. parent: address of a virtual function's physical function. devname: name of a network card."""
+    """One PCI device.
+
+    devname, mac: the name and address of its network interface.
+    For a virtual function: parent: the address of its physical function. vf_num: its number there. switchdev: it has a
+    representor port, which Open vSwitch can use.
+    """
 
     address: str
     vendor_id: str
@@ -46,6 +51,9 @@ class PciDevice(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     numa_node: int | None = None
     parent: str | None = None
     devname: str | None = None
+    mac: str | None = None
+    vf_num: int | None = None
+    switchdev: bool = False
 
 
 @dataclass(frozen=True, slots=True)

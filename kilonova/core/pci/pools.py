@@ -170,7 +170,7 @@ def _allocate_request(
 def _explain_shortage(
     pools: Pools, request: PciRequest, near: NumaLocality | None, policy: NumaPolicy, available: int
 ) -> NoDevice:
-    name = request.alias or f"port {request.requester}"
+    name = request.alias or _describe_port(request)
     matching = [pool for pool in pools if _matches(pool, request)]
     anywhere = sum(pool.count for pool in matching)
     local = sum(pool.count for pool in matching if _is_near(pool, near, policy))
@@ -182,12 +182,17 @@ def _explain_shortage(
     return NoDevice("it has {} free devices of {}, wanted {}", (available, name, request.count))
 
 
+def _describe_port(request: PciRequest) -> str:
+    conditions = ", ".join(f"{key}={value or 'null'}" for key, value in request.specs[0].items())
+    return f"port {request.requester} ({conditions})"
+
+
 def _matches(pool: Pool, request: PciRequest) -> bool:
     return any(_matches_spec(pool, spec) for spec in request.specs)
 
 
 def _matches_spec(pool: Pool, spec: Mapping[str, str]) -> bool:
-    defaults = dict.fromkeys(("live_migratable", "remote_managed", "trusted"), "false")
+    defaults = dict.fromkeys(("live_migratable", "remote_managed", "trusted"), "false") | {"physical_network": ""}
     properties = {**defaults, "dev_type": pool.dev_type, **dict(pool.tags)}
     if properties["dev_type"] in _ONLY_BY_TYPE and spec.get("dev_type") != properties["dev_type"]:
         return False

@@ -67,7 +67,9 @@ def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:
 
 def _render(req: Request, port: Row, binding: Row) -> Row:
     """Return a port binding's API representation; a deactivated binding is shown as unbound."""
-    vif = ports.get_vif(req.api, port | {"binding_vnic_type": binding["vnic_type"]})
+    vif = ports.get_vif(
+        req.api, port | {"binding_vnic_type": binding["vnic_type"], "binding_profile": binding["profile"]}
+    )
     return {name: binding[name] for name in (*_STORED, "status")} | (ports.UNBOUND if binding["was_active"] else vif)
 
 

@@ -14,7 +14,7 @@ from kilonova.core import ids
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
-from kilonova.embedded.network import addresses, dns, errors, field_types, port_resources, qos, security_groups
+from kilonova.embedded.network import addresses, dns, errors, field_types, port_resources, qos, security_groups, sr_iov
 from kilonova.embedded.network.api_conventions import (
     ADMINS,
     CONVENTIONS,
@@ -76,7 +76,7 @@ def get_vif(api: NetworkContext, port: Row) -> Row:
     if not can_bind(port["binding_vnic_type"]):
         return _FAILED
     if not api.has_dataplane:
-        return _SIMULATED
+        return sr_iov.get_vif(api.database, port) or _SIMULATED
     details = {name: _VIF_DETAILS[name] for name in ("port_filter", "connectivity", "bound_drivers")}
     return {"vif_type": "bridge", "vif_details": details | {"bridge_name": get_bridge_name(port["network_id"])}}
 

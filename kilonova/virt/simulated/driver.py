@@ -68,6 +68,9 @@ _CAPABILITIES = frozenset(f"COMPUTE_{name}" for name in (
 ))  # fmt: skip
 
 _NUMA_CAPABILITIES = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
+_TPM_CAPABILITIES = frozenset(f"COMPUTE_SECURITY_TPM_{name}" for name in (
+    "1_2", "2_0", "CRB", "TIS", "SECRET_SECURITY_USER", "SECRET_SECURITY_HOST", "SECRET_SECURITY_DEPLOYMENT",
+))  # fmt: skip
 _DEFAULTS = SimulatedSettings()
 _OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
 _POLL_INTERVAL: Final = 0.2  # seconds between polls for incidents that another process has injected
@@ -114,9 +117,7 @@ class SimulatedDriver:
         self._sources = sources
         self.quick = self._settings.delays.none
         hardware, sizes = self._settings.hardware, self._settings.sizes
-        cells = simulated_hardware.build_cells(hardware, sizes.vcpus, sizes.memory_mb)
-        devices = simulated_hardware.build_devices(hardware)
-        self._state = HostState(sizes.vcpus, sizes.memory_mb, sizes.local_gb, cells=cells, devices=devices)
+        self._state = simulated_hardware.build_state(hardware, sizes.vcpus, sizes.memory_mb, sizes.local_gb)
         self._cpu_counters = CpuCounters(self._settings.cpu_load, sizes.vcpus, self._hosts)
         self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
@@ -125,7 +126,8 @@ class SimulatedDriver:
         self._watcher: threading.Thread | None = None
 
     def capabilities(self) -> frozenset[str]:
-        return _CAPABILITIES | _NUMA_CAPABILITIES if self._state.cells else _CAPABILITIES
+        capabilities = _CAPABILITIES | _TPM_CAPABILITIES if self._settings.hardware.tpm else _CAPABILITIES
+        return capabilities | _NUMA_CAPABILITIES if self._state.cells else capabilities
 
     def end_delays(self) -> None:
         """Cut short the simulated delays of running calls, because the driver is about to be closed."""
@@ -350,12 +352,13 @@ class SimulatedDriver:
             guest = self._get_guest(host, server)
             disks = tuple(disk for disk in guest.spec.disks if disk.volume_id != device.volume_id)
             spec = msgspec.structs.replace(guest.spec, disks=(*disks, device) if present else disks)
+            self._store.update(replace(guest, spec=spec))
         else:
             self._begin("vif", host, 0.0)
             guest = self._get_guest(host, server)
             vifs = tuple(vif for vif in guest.spec.vifs if vif.id != device.id)
             spec = msgspec.structs.replace(guest.spec, vifs=(*vifs, device) if present else vifs)
-        self._store.update(replace(guest, spec=spec))
+            self._store.update_ports(replace(guest, spec=spec))
 
     def grow(self, host: str, server: str, disk: Disk) -> None:
         self._change_disk(host, server, disk.volume_id, lambda known: msgspec.structs.replace(known, size=disk.size))

@@ -7,14 +7,16 @@ the nodes round-robin.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from kilonova.core import memory_encryption
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.cpus import to_mask
-from kilonova.core.pci.devices import PciDevice
-from kilonova.virt.host import CellFacts
+from kilonova.core.pci.devices import DeviceType, PciDevice
+from kilonova.core.pci.mdev import MdevCapacity
+from kilonova.virt.host import CellFacts, HostState
 
 SMALL_KB = 4
 CPU_INFO: dict[str, Any] = {
@@ -40,6 +42,8 @@ class Hardware:
     threads: per core.
     pages: (size in KiB, count) per node.
     devices: (preset, count).
+    encrypted_guests: (model of memory encryption, count).
+    tpm: guests can have an emulated TPM.
     """
 
     cells: int = 0
@@ -47,37 +51,73 @@ class Hardware:
     sockets: int = 0
     pages: tuple[tuple[int, int], ...] = ()
     devices: tuple[tuple[str, int], ...] = ()
+    encrypted_guests: tuple[tuple[str, int], ...] = ()
+    tpm: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class _Preset:
-    """A model of PCI card. functions: its number of virtual functions. function_id: their product id."""
+    """A model of PCI card.
+
+    functions, function_id, function_type: the number, product id and type of its virtual functions.
+    switchdev: these have representor ports for Open vSwitch.
+    mdevs: (type, count) of the mediated devices that it can have.
+    """
 
     vendor_id: str
     product_id: str
     functions: int = 0
     function_id: str = ""
+    function_type: DeviceType = "type-VF"
+    switchdev: bool = False
+    mdevs: tuple[tuple[str, int], ...] = ()
 
 
 PRESETS = {
     "gpu": _Preset("10de", "20b5"),
     "nvme": _Preset("144d", "a80a"),
     "nic": _Preset("8086", "1572", 4, "154c"),
+    "switchdev": _Preset("15b3", "1017", 4, "1018", switchdev=True),
+    "vdpa": _Preset("15b3", "101d", 4, "101e", "type-VDPA", switchdev=True),
+    "vgpu": _Preset("10de", "1eb8", mdevs=(("nvidia-222", 16), ("nvidia-231", 8), ("nvidia-233", 2))),
 }
+_ENCRYPTION_MODELS = [model for model in memory_encryption.TRAITS if model.startswith("amd-")]
 
 
 def from_conf(group: Any) -> Hardware:
     """Parse the hardware options of `[simulated]`. Raises HardwareInvalid."""
     pages = tuple(_parse_pair("hugepages", text) for text in group.hugepages)
-    devices = []
-    for text in group.pci_devices:
-        name, _, number = text.partition(":")
-        if name not in PRESETS or not re.fullmatch(r"\d*", number):
-            raise HardwareInvalid(option="pci_devices", value=text, why=f"it is preset:number of {', '.join(PRESETS)}")
-        devices.append((name, int(number or 1)))
-    hardware = Hardware(group.numa_cells, group.cpu_threads, group.cpu_sockets, pages, tuple(devices))
+    devices = _parse_counts("pci_devices", group.pci_devices, "preset", PRESETS)
+    encrypted = _parse_counts("memory_encryption", group.memory_encryption, "model", _ENCRYPTION_MODELS)
+    hardware = Hardware(group.numa_cells, group.cpu_threads, group.cpu_sockets, pages, devices, encrypted, group.tpm)
     build_cells(hardware, group.vcpus, group.memory_mb)
     return hardware
+
+
+def _parse_counts(option: str, texts: Iterable[str], kind: str, names: Collection[str]) -> tuple[tuple[str, int], ...]:
+    counts = []
+    for text in texts:
+        name, _, number = text.partition(":")
+        if name not in names or not re.fullmatch(r"[0-9]*", number):
+            raise HardwareInvalid(option=option, value=text, why=f"it is {kind}:number of {', '.join(names)}")
+        counts.append((name, int(number or 1)))
+    return tuple(counts)
+
+
+def build_state(hardware: Hardware, vcpus: int, memory_mb: int, local_gb: int) -> HostState:
+    """Build the state that all simulated hosts report. Raises HardwareInvalid."""
+    mdevs = tuple(
+        MdevCapacity(f"{bus}:00.0", *entry) for _, bus, name in _list_cards(hardware) for entry in PRESETS[name].mdevs
+    )
+    return HostState(
+        vcpus,
+        memory_mb,
+        local_gb,
+        cells=build_cells(hardware, vcpus, memory_mb),
+        devices=build_devices(hardware),
+        mdevs=mdevs,
+        encrypted_guests={model: count for model, count in hardware.encrypted_guests if count},
+    )
 
 
 def _parse_pair(option: str, text: str) -> tuple[int, int]:
@@ -129,16 +169,30 @@ def _list_cores(cell: int, cores: int, cells_: int, threads: int) -> Iterable[li
 def build_devices(hardware: Hardware) -> tuple[PciDevice, ...]:
     """Build the host's PCI devices, with each card on its own bus."""
     pci_devices: list[PciDevice] = []
-    cards = [name for name, number in hardware.devices for _ in range(number)]
-    for number, name in enumerate(cards):
-        preset, bus = PRESETS[name], f"0000:{0x80 + number:02x}"
+    for number, bus, name in _list_cards(hardware):
+        preset = PRESETS[name]
         node = number % hardware.cells if hardware.cells else None
         kind: Any = "type-PF" if preset.functions else "type-PCI"
         first = f"{bus}:00.0"
         devname = f"{name}{number}" if preset.functions else None
         pci_devices.append(PciDevice(first, preset.vendor_id, preset.product_id, kind, node, devname=devname))
         pci_devices += [
-            PciDevice(f"{bus}:02.{function}", preset.vendor_id, preset.function_id, "type-VF", node, first)
+            PciDevice(
+                f"{bus}:02.{function}",
+                preset.vendor_id,
+                preset.function_id,
+                preset.function_type,
+                node,
+                first,
+                vf_num=function,
+                switchdev=preset.switchdev,
+            )
             for function in range(preset.functions)
         ]
     return tuple(pci_devices)
+
+
+def _list_cards(hardware: Hardware) -> list[tuple[int, str, str]]:
+    """Return the number, bus and preset of each card."""
+    names = [name for name, count in hardware.devices for _ in range(count)]
+    return [(number, f"0000:{0x80 + number:02x}", name) for number, name in enumerate(names)]

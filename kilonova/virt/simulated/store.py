@@ -53,6 +53,9 @@ VERSIONED_TABLES = ("guests", "held", "mounts", "console_lines", "versions")
 _COLUMNS = "server, host, power_state, boots, started_at, spec"
 _USAGE = "SELECT host, count(*), sum(vcpus), sum(memory_mb), sum(disk_gb) FROM guests"
 _PUT = "INSERT OR REPLACE INTO guests VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_UPDATE = "UPDATE guests SET power_state = ?, boots = ?, started_at = ?, spec = ? WHERE server = ? AND host = ?"
+_HOLD = "INSERT OR REPLACE INTO held VALUES (?, ?, ?, ?)"
+_HELD = "SELECT host, server, spec FROM held JOIN guests USING (host, server)"
 _CHUNK = 500  # names in one IN list, well below SQLite's limit of variables
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -128,18 +131,22 @@ class GuestStore:
             for table in ("held", "kept_disks", "rescues", "console_lines"):
                 db.execute(f"DELETE FROM {table} WHERE host = ? AND server = ?", (guest.host, spec.uuid))
             db.execute(_PUT, row)
-            if spec.numa_topology or spec.pci_devices:
-                held = (guest.host, spec.uuid, spec.numa_topology, ",".join(spec.pci_devices))
-                db.execute("INSERT INTO held VALUES (?, ?, ?, ?)", held)
+            if DedicatedResources.from_spec(spec.uuid, spec):
+                db.execute(_HOLD, _to_held_row(guest))
             if rescue is not None:
                 db.execute("INSERT INTO rescues VALUES (?, ?, ?)", (guest.host, spec.uuid, rescue))
 
     def update(self, guest: Guest) -> None:
         """Update a guest's power state, boot count, start time and spec."""
-        sql = "UPDATE guests SET power_state = ?, boots = ?, started_at = ?, spec = ? WHERE server = ? AND host = ?"
-        values = (guest.power_state, guest.boots, guest.started_at, _encode(guest.spec), guest.spec.uuid, guest.host)
         with self._file.connection() as db:
-            db.execute(sql, values)
+            db.execute(_UPDATE, _to_update_values(guest))
+
+    def update_ports(self, guest: Guest) -> None:
+        """Update a guest whose ports have changed, and with them its PCI functions."""
+        with self._file.transaction() as db:
+            db.execute(_UPDATE, _to_update_values(guest))
+            if DedicatedResources.from_spec(guest.spec.uuid, guest.spec):
+                db.execute(_HOLD, _to_held_row(guest))
 
     def remove(self, host: str, server: str, *, keep_disks: bool) -> None:
         """Delete a simulated guest.
@@ -249,16 +256,15 @@ class GuestStore:
             db.execute("DELETE FROM incidents WHERE number = ?", (number,))
 
     def held(self, hosts: Iterable[str]) -> dict[str, list[DedicatedResources]]:
-        """Return the CPUs, memory pages and PCI devices dedicated to each guest, by host and ordered by server."""
+        """Return the CPUs, memory pages and devices dedicated to each guest, by host and ordered by server."""
         by_host: dict[str, list[DedicatedResources]] = {}
         for chunk in _chunks(list(hosts)):
-            sql = f"SELECT * FROM held WHERE host IN ({','.join('?' * len(chunk))}) ORDER BY host, server"
+            sql = f"{_HELD} WHERE host IN ({','.join('?' * len(chunk))}) ORDER BY host, server"
             with self._file.connection() as db:
                 rows = db.execute(sql, chunk).fetchall()
-            for host, server, topology, devices in rows:
-                by_host.setdefault(host, []).append(
-                    DedicatedResources(server, topology, tuple(devices.split(",")) if devices else ())
-                )
+            for host, server, spec in rows:
+                if held := DedicatedResources.from_spec(server, _decode(spec)):
+                    by_host.setdefault(host, []).append(held)
         return by_host
 
     def get_usage(self, hosts: Iterable[str]) -> dict[str, Usage]:
@@ -290,6 +296,15 @@ def compute_disk_gb(spec: GuestSpec) -> int:
 def _to_guest(row: tuple[Any, ...]) -> Guest:
     _, host, power_state, boots, started_at, spec = row
     return Guest(host, _decode(spec), power_state, boots, started_at)
+
+
+def _to_update_values(guest: Guest) -> tuple[Any, ...]:
+    return guest.power_state, guest.boots, guest.started_at, _encode(guest.spec), guest.spec.uuid, guest.host
+
+
+def _to_held_row(guest: Guest) -> tuple[str, ...]:
+    """Return the row that marks a guest as having dedicated resources. Only earlier releases read its last columns."""
+    return guest.host, guest.spec.uuid, guest.spec.numa_topology, ",".join(guest.spec.pci_devices)
 
 
 def _chunks(names: list[str]) -> Iterator[list[str]]:

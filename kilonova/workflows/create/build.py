@@ -43,7 +43,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps import accelerators, agent_commands, ports, user_token, vif_plugging
+from kilonova.workflows.steps import accelerators, agent_commands, port_devices, ports, user_token, vif_plugging
 from kilonova.workflows.steps.guest_spec import build_guest, store_choices
 
 
@@ -81,7 +81,7 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
         *after_claim,
         Step(
             "networking",
-            networking,
+            agent_commands.retry_while_unreachable(networking, _get_host),
             undo_networking,
             why="Ports are bound to a host, so the host comes first. The undo keeps the user's own ports.",
             task_state="networking",
@@ -195,6 +195,10 @@ def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     if any(entry.get("resource_request") for entry in interfaces):
         mappings = json.loads(_get_selection(run).allocation_request)["mappings"]
         interfaces = [with_allocation(entry, mappings) for entry in interfaces]
+    if any("pci_request" in entry for entry in interfaces):
+        extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
+        devices = port_devices.choose(api, run, server, interfaces, _get_selection(run), extra.pci_requests)
+        interfaces = [entry | {"device": devices.get(entry["port"], {})} for entry in interfaces]
     created: list[str] = []
     run.on_fenced(lambda: ports.delete_unused(api, created, run.state.vifs), at_end=True)
     user = run.ctx.with_token(user_token.get(api, run))

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import boot_devices
 from kilonova.compute.servers.port_binding import Vif, refresh_vif_networks
+from kilonova.core.pci.ports import with_device
 from kilonova.core.server import BlockDevice, Server, ServerShare
 from kilonova.db.queries import block_devices
 from kilonova.workflows.engine.step import TRIES, Done, Outcome, Step
@@ -21,11 +22,12 @@ from kilonova.workflows.moves.state import (
     MoveStep,
     get_destination,
     get_destination_host,
+    get_selection,
     get_source,
     get_source_host,
 )
 from kilonova.workflows.moves.sync_services import bind_ports, sync_if_fenced, sync_volumes
-from kilonova.workflows.steps import agent_commands, disks, guest_shares, ports, share_access
+from kilonova.workflows.steps import agent_commands, disks, guest_shares, port_devices, ports, share_access
 from kilonova.workflows.steps.guest_spec import get_server
 
 _SHARE_ADDRESS: Final = "share_address"  # key of the note with the destination's address
@@ -34,12 +36,12 @@ _SHARE_ADDRESS: Final = "share_address"  # key of the note with the destination'
 def connect(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Connect the server's shares, volumes and ports to the destination host.
 
-    Raises AccessRefused, BindingFailed or HostUnreachable if a share, a port or the host fails.
+    Raises AccessRefused, BindingFailed, NoPortDevice or HostUnreachable if a share, a port or the host fails.
     """
     shares = _get_destination_shares(api, run)
     if pending := [share for share in shares if not share_access.grant(api, share)]:
         return share_access.wait(api, run, pending[0], "not active yet")
-    server = build_destination_server(api, run)
+    server = with_port_devices(api, run, build_destination_server(api, run))
     devices = attach_volumes(api, run, server)
     vifs = bind_ports(api, server, refresh_vif_networks(api, server.network_info))
     ports.check_bound(vifs)
@@ -62,6 +64,25 @@ def build_destination_server(api: ApiContext, run: MoveRun) -> Server:
     server, destination = get_server(api, run), get_destination(run)
     vifs = [_set_resources(vif, destination.ports.get(vif["id"], {})) for vif in server.network_info]
     return replace(server, network_info=vifs, **destination.columns)
+
+
+def with_port_devices(api: ApiContext, run: MoveRun, server: Server) -> Server:
+    """Return the destination's server with the functions that its SR-IOV and vDPA ports have on that host.
+
+    The original guest of a resize has kept its functions, and a server without a host has none.
+    """
+    destination = get_destination(run)
+    devices = destination.port_devices
+    missing = [vif for vif in server.network_info if "pci_request" in vif and vif["id"] not in devices]
+    if missing and server.host:
+        selection = get_selection(run) if run.state.selections else None
+        requests = destination.pci_requests if selection else None
+        devices = devices | port_devices.choose(api, run, server, missing, selection, requests)
+    vifs = [
+        vif | {"profile": with_device(vif["profile"], devices.get(vif["id"], {}))} if "pci_request" in vif else vif
+        for vif in server.network_info
+    ]
+    return replace(server, network_info=vifs)
 
 
 def _set_resources(vif: Vif, port: Vif) -> Vif:

@@ -20,7 +20,7 @@ from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Done
-from kilonova.workflows.moves.connect_destination import attach_volumes, build_destination_server
+from kilonova.workflows.moves.connect_destination import attach_volumes, build_destination_server, with_port_devices
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host, get_source_host
 from kilonova.workflows.moves.sync_services import bind_ports, check_idle, sync_volumes
 from kilonova.workflows.steps.guest_spec import get_server
@@ -38,12 +38,12 @@ class DestinationUnsuitable(Invalid):
 def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Prepare port bindings and volume attachments on the destination.
 
-    Raises DestinationUnsuitable, HostDown (for the source) or HostUnreachable.
+    Raises DestinationUnsuitable, HostDown (for the source), NoPortDevice or HostUnreachable.
     """
     _check_agents(api, run)
     _compare_hypervisors(api, run)
     _sync_if_fenced(api, run)
-    server = build_destination_server(api, run)
+    server = with_port_devices(api, run, build_destination_server(api, run))
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     vifs = tuple(_prepare_port(api, server, vif, ports.get(vif["id"])) for vif in server.network_info)
     return Done(MoveState(vifs=vifs, devices=attach_volumes(api, run, server)))
@@ -102,7 +102,8 @@ def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any
         return port_binding.refresh_vif(vif, None)
     except BindingRefused as error:
         raise DestinationUnsuitable(why=f"Neutron cannot bind port {vif['id']} on the destination") from error
-    return vif | {"vif_type": binding["vif_type"], "details": binding["vif_details"], _AWAITED: port["admin_state_up"]}
+    awaited = port["admin_state_up"] and "pci_request" not in vif  # a function is only plugged when the guest has it
+    return vif | {"vif_type": binding["vif_type"], "details": binding["vif_details"], _AWAITED: awaited}
 
 
 def activate(api: ApiContext, run: MoveRun) -> None:

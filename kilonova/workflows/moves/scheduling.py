@@ -13,6 +13,7 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import migration_setup
 from kilonova.core import json
+from kilonova.core.pci.ports import get_device
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
@@ -56,6 +57,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         },
         extra.numa_topology,
         extra.pci_requests,
+        {vif["id"]: get_device(vif["profile"]) for vif in server.network_info if "pci_request" in vif},
     )
     attached = tuple(share for share in shares.list_for_server(database, run.subject) if share.access_to)
     group = spec.group.uuid if spec is not None and spec.group is not None else None

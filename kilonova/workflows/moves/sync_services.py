@@ -35,7 +35,7 @@ def bind_ports(api: ApiContext, server: Server, vifs: Iterable[Vif]) -> list[Vif
         port = None
         if vif["id"] in ports:
             with suppress(PortNotFound):
-                port = port_binding.move(api, server, ports[vif["id"]], vif.get("profile", {}).get("allocation"))
+                port = port_binding.move(api, server, ports[vif["id"]], vif)
         bound.append(port_binding.refresh_vif(vif, port))
     return bound
 

@@ -18,6 +18,7 @@ from kilonova.compute.servers.port_binding import Vif
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, is_created_for
 from kilonova.core import json
 from kilonova.core.context import Context
+from kilonova.core.pci.ports import get_device
 from kilonova.core.scheduling.port_resources import with_allocation
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
@@ -123,8 +124,8 @@ def get_current_vifs(api: ApiContext, server: Server) -> list[Vif]:
     for vif in server.network_info:
         if not port_binding.is_detaching(vif):
             port = ports.get(vif["id"])
-            if port is not None and port.get("binding:vif_type") == port_binding.BINDING_FAILED:
-                port = port_binding.move(api, server, port, vif["profile"].get("allocation"))
+            if port is not None and port_binding.needs_rebinding(vif, port):
+                port = port_binding.move(api, server, port, vif)
             vifs.append(port_binding.refresh_vif(vif, port))
     check_bound(vifs)
     return port_binding.refresh_vif_networks(api, vifs)
@@ -183,11 +184,11 @@ def rebind(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
     )
     if server is None or selection is None:
         return
-    in_use = {vif["id"] for vif in server.network_info}.intersection(given)
+    devices = {vif["id"]: get_device(vif["profile"]) for vif in server.network_info if vif["id"] in given}
     mappings = json.loads(selection.allocation_request).get("mappings") or {}
     for entry in run.params.interfaces:
-        if entry["port"] in in_use:
-            port_binding.bind(api, server, entry["port"], with_allocation(entry, mappings))
+        if (port := entry["port"]) in devices:
+            port_binding.bind(api, server, port, with_allocation(entry, mappings) | {"device": devices[port]})
 
 
 def delete_unused(api: ApiContext, made: Iterable[str], vifs: Iterable[Vif]) -> None:

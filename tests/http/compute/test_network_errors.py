@@ -121,10 +121,12 @@ def test_the_quota_for_ports_holds_for_new_servers(member: ComputeClient, admin:
     admin.ok("DELETE", f"/quotas/{member.project}", service=NETWORK)
 
 
-def test_a_port_that_needs_a_device_cannot_be_attached_later(member: ComputeClient, admin: ComputeClient) -> None:
-    port = {"network_id": network(member), "project_id": member.project, "binding:vnic_type": "direct"}
+def test_a_port_whose_type_no_host_can_plug_is_refused(member: ComputeClient, admin: ComputeClient) -> None:
+    port = {"network_id": network(member), "project_id": member.project, "binding:vnic_type": "remote-managed"}
     made = admin.ok("POST", "/ports", {"port": port}, service=NETWORK)["port"]["id"]
-    assert "a device of the type direct" in attach(member, boot(member), 400, port_id=made)
+    said = attach(member, boot(member), 400, port_id=made)
+    assert "has the vnic_type remote-managed, which is not supported" in said
+    assert member.refused(400, "POST", "/servers", build_server_body(member, networks=[{"port": made}])) == said
 
 
 def test_an_address_can_be_added_while_the_network_has_a_free_one(member: ComputeClient) -> None:

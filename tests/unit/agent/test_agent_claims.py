@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.agent.claims import ClaimRefused, Claims
+from kilonova.agent.claims import Claims
+from kilonova.agent.device_fit import ClaimRefused
 from kilonova.agent.hardware import CpuSetsInvalid, build_topology, get_cpu_sets
 from kilonova.agent.inventory import CardSpecInvalid, build_host_report, build_provider
 from kilonova.agent.reserved_pages import ReservedPages
