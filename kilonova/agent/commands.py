@@ -305,7 +305,8 @@ def change_device(driver: Driver, claims: Claims, request: guest_commands.Device
         guest_checks.check_attach(driver, claims.settings, ticket.host, ticket.server, request.disk)
     for item in changed:
         if request.attach:
-            devices.attach(ticket.host, ticket.server, item)
+            with claims.claim_port(ticket.host, ticket.server, request.vif):
+                devices.attach(ticket.host, ticket.server, item)
         else:
             devices.detach(ticket.host, ticket.server, item, request.timeout)
     return {}
@@ -363,7 +364,7 @@ COMMANDS: Final = (
     Command(guest_commands.guest_activate, activate),
     Command(guest_commands.guest_discard, discard, moves_usage=True),
     Command(guest_commands.guest_crash_dump, crash_dump),
-    Command(guest_commands.guest_device, change_device),
+    Command(guest_commands.guest_device, change_device, moves_usage=True),
     Command(guest_commands.guest_grow_disk, grow_disk),
     Command(guest_commands.guest_swap_disk, swap_disk),
     Command(guest_commands.guest_volume_snapshot, volume_snapshot),

@@ -55,6 +55,7 @@ from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import steer_migration
+from kilonova.bus.port_devices import choose_port_devices
 from kilonova.core import clock, seeded_random
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable
@@ -103,7 +104,7 @@ class Agent:
         self._state = AgentState(state_dir, settings.sqlite_synchronous)
         self.epoch = self._state.start_epoch()
         self._hosts: Sequence[str] = need(driver, Inventory).hosts()
-        self._claims = Claims(driver, settings)
+        self._claims = Claims(driver, settings, placement)
         self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
         self._tracker = ResourceTracker(placement, driver, self._state, settings)
         self._dispatcher = Dispatcher(
@@ -145,6 +146,7 @@ class Agent:
                 replace(command, run=partial(self._run, command)) for command in commands
             ),
             steer_migration.name: self._migrations.steer,
+            choose_port_devices.name: lambda _ctx, request: self._claims.choose_port_devices(request),
             calls.cache_images.name: self._cache_images,
             calls.caching_progress.name: lambda _ctx, request: self._image_caching.get_progress(request),
             calls.console_address.name: self._get_console_address,

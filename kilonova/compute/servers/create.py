@@ -34,6 +34,7 @@ from kilonova.compute.servers.names import derive_hostname, format_numbered_name
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
+from kilonova.core.pci import ports
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import OWNER_PROJECT_NAME, OWNER_USER_NAME, STRICT_HARDWARE, BlockDevice, Server, ServerExtra
@@ -196,7 +197,7 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
         group=group,
         security_groups=tuple(groups),
         requested_networks=tuple(interfaces),
-        pci_requests=pci_requests,
+        pci_requests=(*ports.list_requests(interfaces, flavor.extra_specs, boot_image.properties), *pci_requests),
         requested_resources=profile_groups,
     )
     template = _build_template(api, ctx, request, flavor, boot_image, devices, key)
@@ -330,8 +331,8 @@ def _store(
     most: int,
 ) -> CreateResult:
     server, extra = template
-    if spec.pci_requests:
-        extra = msgspec.structs.replace(extra, pci_requests=to_json(spec.pci_requests))
+    if of_flavor := [row for row in spec.pci_requests if row.requester is None]:  # a port's request is in its vif
+        extra = msgspec.structs.replace(extra, pci_requests=to_json(of_flavor))
     database, tables = api.database(API)
     workflow, password = ids.new_uuid(), _choose_password(api, request)
     sealed = None if password is None else api.passwords.seal(password)
