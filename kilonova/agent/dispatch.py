@@ -29,7 +29,7 @@ from kilonova.bus import calls
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.interface import Bus
-from kilonova.core import phases, tracing
+from kilonova.core import context, phases, tracing
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
@@ -103,6 +103,9 @@ class Dispatcher:
 
     def _build_handler(self, command: Command) -> Callable[[Context, Any], None]:
         def handle(ctx: Context, request: Any) -> None:
+            if (token := request.ticket.user_token) is not None:  # the ticket is stored, and returned in the report
+                ticket = msgspec.structs.replace(request.ticket, user_token=None)
+                request, ctx = msgspec.structs.replace(request, ticket=ticket), ctx.with_token(token)
             self._receive(_Job(command, request, ctx))
 
         return handle
@@ -210,9 +213,9 @@ class Dispatcher:
             queue.running = True
             if not job.command.removes:
                 self._removals.pop((job.asked.ticket.server, job.asked.ticket.host), None)
-        if self._pools:
+        with context.preserved():  # the user's token must not remain with the thread
             job.ctx.update_store()
-        transient_error = self._run(job)
+            transient_error = self._run(job)
         with self._lock:
             queue.running = False
             if transient_error is None or queue.passed:

@@ -48,7 +48,8 @@ def get_shutdown_timeout(driver: Driver, settings: AgentSettings, host: str, ser
 def _check_certificates(driver: Driver, guest: GuestSpec) -> None:
     if guest.trusted_certs and _TRUSTED_CERTS not in driver.capabilities():
         raise GuestAborted(
-            reason=f"The {driver.name} driver does not verify image signatures, as trusted_image_certificates requires."
+            reason="The host has no key manager, so it does not verify image signatures, as "
+            "trusted_image_certificates requires."
         )
 
 

@@ -28,6 +28,7 @@ from kilonova.agent.commands import (
 from kilonova.agent.consoles import open_console
 from kilonova.agent.dispatch import Dispatcher
 from kilonova.agent.image_caching import ImagePrecacher
+from kilonova.agent.key_checks import KeyChecks
 from kilonova.agent.live_migration import LiveMigrations
 from kilonova.agent.periodic import PeriodicTasks, Task
 from kilonova.agent.persistent_state import AgentState
@@ -99,7 +100,9 @@ class Agent:
         placement: Providers,
         settings: AgentSettings,
         state_dir: str | Path,
+        key_checks: KeyChecks | None = None,
     ) -> None:
+        self._key_checks = key_checks or KeyChecks()
         self.id, self._bus, self._driver, self._settings = agent_id, bus, driver, settings
         self._state = AgentState(state_dir, settings.sqlite_synchronous)
         self.epoch = self._state.start_epoch()
@@ -226,7 +229,7 @@ class Agent:
         if seconds := self._before(command.row.name, request):
             self._periodic.run_soon("resume", seconds)
             raise CommandUnfinished
-        return command.run(driver, claims, request)
+        return command.run(driver, claims, self._key_checks.prepare(driver, request))
 
     def _get_console_output(self, _ctx: Context, request: GetConsoleOutput) -> ConsoleText:
         return get_console_output(self._driver, request)

@@ -21,6 +21,7 @@ class CommandId(msgspec.Struct, frozen=True):
     epoch: rises when a conductor takes the workflow over; an agent rejects commands with an outdated epoch.
     overrides: the server's earlier workflows that this workflow has cancelled; the agent runs no more of their
         commands.
+    user_token: the requester's token, if the agent may have to read keys as that user. The agent removes it on arrival.
     """
 
     database: str
@@ -31,6 +32,10 @@ class CommandId(msgspec.Struct, frozen=True):
     server: str
     host: str
     overrides: tuple[str, ...] = ()
+    user_token: str | None = None
+
+    def __repr__(self) -> str:
+        return f"CommandId({self.id!r}, epoch={self.epoch}, server={self.server!r}, host={self.host!r})"
 
     @property
     def id(self) -> str:

@@ -18,6 +18,7 @@ from kilonova.core.errors import Conflict, NotFound
 
 VERSION = "3.44"
 _ATTACHMENTS = "/attachments/detail"  # Cinder limits this list like the others, but sends no link to its next page
+_WITHOUT_TARGETS = ("rbd", "nfs", "local", "simulated")
 
 
 class VolumeNotFound(NotFound):
@@ -180,7 +181,7 @@ class HttpVolumes:
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc:
         """Return an attachment with its connection_info. Raises AttachmentNotFound."""
         result = self._show(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
-        return self._add_multiattach(ctx, result)
+        return self._describe_connection(ctx, result)
 
     def create_attachment(
         self, ctx: Context | None, volume: str, server: str, *, connector: Doc | None = None, mode: str | None = None
@@ -196,7 +197,7 @@ class HttpVolumes:
         if mode is not None:
             body["mode"], version = mode, "3.54"
         result = self._call(ctx, "POST", "/attachments", {"attachment": body}, _VOLUME, version, volume=volume)
-        return self._add_multiattach(ctx, result["attachment"])
+        return self._describe_connection(ctx, result["attachment"])
 
     def update_attachment(self, ctx: Context | None, attachment: str, connector: Doc) -> Doc:
         """Connect a reserved volume to a host; returns the attachment with its connection_info.
@@ -206,18 +207,33 @@ class HttpVolumes:
         path = f"/attachments/{quote_segment(attachment)}"
         body = {"attachment": {"connector": connector}}
         result = self._call(ctx, "PUT", path, body, {404: AttachmentNotFound}, attachment=attachment)
-        return self._add_multiattach(ctx, result["attachment"])
+        return self._describe_connection(ctx, result["attachment"])
 
-    def _add_multiattach(self, ctx: Context | None, attachment: Doc) -> Doc:
-        """Add the volume's `multiattach` flag to an attachment's connection_info.
+    def _describe_connection(self, ctx: Context | None, attachment: Doc) -> Doc:
+        """Add to an attachment's connection_info what the hypervisor must know of the volume, and Cinder omits.
 
-        The hypervisor must know whether guests share a volume, and Cinder omits that from the connection info.
+        That is `multiattach`; `encryption`, which has the id of the key; and `shared_targets` with `service_uuid`.
         """
-        connection = attachment.get("connection_info")
-        if not connection or "multiattach" in connection:
+        connection, volume = attachment.get("connection_info"), attachment.get("volume_id", "")
+        if not connection:
             return attachment
-        shared = bool(self.show(ctx, attachment["volume_id"]).get("multiattach"))
-        return attachment | {"connection_info": connection | {"multiattach": shared}}
+        path = f"/volumes/{quote_segment(volume)}"
+        if connection.get("driver_volume_type") in _WITHOUT_TARGETS:
+            added: Doc = {"multiattach": bool(self.show(ctx, volume).get("multiattach"))}
+        else:
+            record = self._show_with_targets(ctx, volume)
+            added = {name: record[name] for name in ("multiattach", "shared_targets", "service_uuid") if name in record}
+        if (connection.get("data") or connection).get("encrypted"):
+            added["encryption"] = self._call(ctx, "GET", f"{path}/encryption", None, _VOLUME, volume=volume)
+        return attachment | {"connection_info": added | connection}
+
+    def _show_with_targets(self, ctx: Context | None, volume: str) -> Doc:
+        """Return a volume with `shared_targets`. Only from 3.69 on is it None where a lock is always needed."""
+        rest, path = self._rest.as_user(ctx), _scope_path(ctx, f"/volumes/{quote_segment(volume)}")
+        response = rest.request("GET", path, version="3.69")
+        if response.status == 406:
+            response = rest.request("GET", path, version="3.48")
+        return dict(rest.expect(response, {404: VolumeNotFound}, volume=volume)["volume"])
 
     def complete_attachment(self, ctx: Context | None, attachment: str) -> None:
         """Mark an attachment as complete, which makes the volume in-use. Raises AttachmentNotFound."""

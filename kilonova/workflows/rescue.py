@@ -81,7 +81,7 @@ def _get_host(run: AnyRun) -> str | None:
 def _build_rescue_request(api: ApiContext, run: Run[RescueParams, NoState], ticket: CommandId) -> guest_commands.Rescue:
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
-    guest = guest_spec.build_current_guest(api, run, password)
+    guest = guest_spec.build_current_guest(api, run, password, verify_image=True)
     return guest_commands.Rescue(ticket, guest, Image(params.image, params.properties), params.device, params.bus)
 
 

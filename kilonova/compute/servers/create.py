@@ -30,6 +30,7 @@ from kilonova.compute.servers import (
 )
 from kilonova.compute.servers.boot_devices import BootDevices
 from kilonova.compute.servers.group_membership import join, resolve_group_hint
+from kilonova.compute.servers.key_access import has_tpm, is_signed
 from kilonova.compute.servers.names import derive_hostname, format_numbered_name
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
@@ -336,10 +337,7 @@ def _store(
     database, tables = api.database(API)
     workflow, password = ids.new_uuid(), _choose_password(api, request)
     sealed = None if password is None else api.passwords.seal(password)
-    as_user = block_device_volumes.select_new_volume_devices(devices.devices) or any(
-        item.get("dns_domain") for item in spec.requested_networks
-    )
-    token = api.passwords.seal_token(ctx.auth_token) if as_user else None
+    token = api.passwords.seal_token(ctx.auth_token) if _needs_token(spec, devices) else None
     calls_cinder = boot_volumes.needs_cinder_calls(devices.devices, creates=token is None)
     order = ActionRecord(answered=not calls_cinder, sealed_token=token)
     fit = quotas.build_quota_check(api, ctx, spec)
@@ -371,6 +369,16 @@ def _store(
     else:
         wake(api, API, workflow, ctx)
     return CreateResult(servers, server.reservation_id, password)
+
+
+def _needs_token(spec: RequestSpec, devices: BootDevices) -> bool:
+    """Return whether the build acts as the user: to create volumes, publish DNS names, or read or store keys."""
+    return bool(
+        block_device_volumes.select_volume_devices(list(devices.devices))
+        or any(item.get("dns_domain") for item in spec.requested_networks)
+        or has_tpm(spec.flavor.extra_specs, spec.image.properties)
+        or is_signed(spec.image.properties)
+    )
 
 
 def _choose_password(api: ApiContext, request: CreateRequest) -> str | None:

@@ -71,6 +71,12 @@ def _has_unmovable_pci_devices(api: ApiContext, server: Server) -> bool:
     return not all(request.is_live_migratable for request in from_json(extra.pci_requests or "[]"))
 
 
+def _has_unmovable_tpm(api: ApiContext, server: Server) -> bool:
+    """Without the extra spec, only the host knows whether the TPM is encrypted."""
+    security = (server.flavor.get("extra_specs") or {}).get("hw:tpm_secret_security")
+    return security in ("user", "deployment") and server.strict_hardware and VTPM.used_by(api, server)
+
+
 UNMOVABLE_PCI_DEVICES: Final = Feature("PCI devices whose alias is not live_migratable", _has_unmovable_pci_devices)
 VTPM: Final = Feature("an emulated TPM", lambda _api, server: get_hw_setting(server, "hw:tpm_version") is not None)
 ACCELERATOR_PORTS: Final = Feature("ports with accelerators", _has_accelerator_ports)
@@ -79,3 +85,4 @@ ENCRYPTED_MEMORY: Final = Feature(
     "encrypted memory", lambda _api, server: is_true(get_hw_setting(server, "hw:mem_encryption"))
 )
 SHARES: Final = Feature("shares", _has_shares, SharesAttached)
+UNMOVABLE_TPM: Final = Feature("an encrypted TPM whose hw:tpm_secret_security is not host", _has_unmovable_tpm)

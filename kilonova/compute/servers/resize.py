@@ -17,6 +17,7 @@ from kilonova.compute.crash_safe_call import begin_call
 from kilonova.compute.servers import actions, flavor_image_validation, migration_setup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.guest_features import SHARES
+from kilonova.compute.servers.key_access import has_tpm
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import ids, states
@@ -115,9 +116,16 @@ def _check_flavor(server: Server, spec: RequestSpec, flavor: FlavorSpec) -> None
         ((flavor.id, flavor.flavorid) == (spec.flavor.id, spec.flavor.flavorid), "it has this flavor already"),
         (not flavor.root_gb and server.root_gb and not spec.is_bfv, "only volume-backed servers can have zero disk"),
         (get_profile_name(flavor.extra_specs) is not None, "a server gets accelerators only when it is created"),
+        (_changes_tpm_owner(server, spec.flavor, flavor), "hw:tpm_secret_security cannot change to or from deployment"),
     ):
         if refused:
             raise ResizeInvalid(server=server.uuid, flavor=flavor.name, why=why)
+
+
+def _changes_tpm_owner(server: Server, *flavors: FlavorSpec) -> bool:
+    """Return whether the key of a TPM would pass between the server's project and the service user."""
+    with_tpm = (flavor.extra_specs for flavor in flavors if has_tpm(flavor.extra_specs, server.image_properties))
+    return len({specs.get("hw:tpm_secret_security") == "deployment" for specs in with_tpm}) > 1
 
 
 def check_disks(old: FlavorSpec, new: FlavorSpec, *, is_bfv: bool) -> None:

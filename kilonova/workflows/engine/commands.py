@@ -8,6 +8,7 @@ from typing import Any
 from kilonova.bus.calls import COMMANDS, WORKFLOW_OVERRIDDEN, CommandReport
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
+from kilonova.compute.servers import key_access
 from kilonova.workflows.engine.step import (
     COMMAND,
     AnyRun,
@@ -63,7 +64,7 @@ def command(
             raise CommandFailed(
                 "command_timeout", f"{row.name} on {target_host}: no report in {seconds:g} seconds", retriable=True
             )
-        run.open_command(row, build(api, run, ticket), ticket)
+        run.open_command(row, key_access.add_token(api, run.order.sealed_token, build(api, run, ticket)), ticket)
         return Parked(((COMMAND, ticket.id),), remaining)
 
     return run_command

@@ -81,6 +81,9 @@ def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> Sp
     guest = build_destination_guest(api, run)
     if run.params.root_image:
         guest = with_root_image(guest, Image(run.params.root_image, guest.image.properties))
+    elif guest.strict:
+        extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
+        guest = msgspec.structs.replace(guest, trusted_certs=tuple(extra.trusted_certs or ()))
     if get_source(run).host is None:  # an unshelve
         guest = msgspec.structs.replace(guest, replaces_disks=True, temporary_image=bool(run.params.root_image))
     shared = run.params.on_shared_storage

@@ -68,6 +68,8 @@ def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collectio
     cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # caches are per host
     cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
+    if drive.native_io:
+        put(element, "driver/@io", "native" if cache in ("none", "directsync") else "threads")
     _add_source(element, drive)
     add(element, "target", dev=_PREFIXES[bus] + _LETTERS[slot], bus=bus)
     if bus == "scsi" and properties.SCSI_MODEL.get_value(spec) in (None, _VIRTIO_SCSI):
@@ -110,6 +112,8 @@ def _add_source(element: ET.Element, drive: Drive) -> None:
     if drive.auth:
         user, kind, secret = drive.auth
         add(add(source, "auth", username=user), "secret", type=kind, uuid=secret)
+    if drive.luks_secret:
+        add(add(source, "encryption", format="luks"), "secret", type="passphrase", uuid=drive.luks_secret)
 
 
 def _choose_device(spec: GuestSpec, drive: Drive) -> str:

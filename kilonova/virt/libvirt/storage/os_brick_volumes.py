@@ -23,11 +23,12 @@ from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 LOG = logging.getLogger(__name__)
 
 _ROOT_HELPER: Final = "sudo -n"
+_LUKS_OPTIONS: Final = ("cipher", "key_size")
 _ADDRESS: Final = ("target_iqn", "target_wwn", "target_lun", "target_nqn", "nqn", "vol_uuid", "device_path")
 """The connection fields that distinguish a migrated volume's old location from its new one."""
 
 
-def get_connector_properties(host: Hypervisor) -> dict[str, Any]:
+def get_connector_properties(host: Hypervisor, address: str | None) -> dict[str, Any]:
     """Return os-brick's connector properties, such as the host's iSCSI, Fibre Channel and NVMe names.
 
     Empty if os-brick is not installed or libvirt runs without root.
@@ -35,8 +36,8 @@ def get_connector_properties(host: Hypervisor) -> dict[str, Any]:
     if host.tap_owner is not None or importlib.util.find_spec("os_brick") is None:
         return {}
     with _use_os_brick(host) as library:
-        multipath = host.settings.volume_use_multipath
-        return dict(library.get_connector_properties(_ROOT_HELPER, host.settings.my_ip, multipath, True, host.name))
+        multipath = host.settings.volume_use_multipath, host.settings.volume_enforce_multipath
+        return dict(library.get_connector_properties(_ROOT_HELPER, address, *multipath, host.name))
 
 
 def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
@@ -64,6 +65,22 @@ def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
         connector.extend_volume(_get_connection_data(disk, _get_reference(host, server, disk)))
 
 
+def format_luks(host: Hypervisor, drive: Drive, parameters: dict[str, Any], passphrase: str) -> None:
+    """Write a LUKS header to a device that has none. Cinder does not format blank block volumes. Raises OSError."""
+    with _use_os_brick(host):
+        from os_brick.privileged.rootwrap import execute
+        from oslo_concurrency.processutils import ProcessExecutionError
+
+        try:
+            execute("cryptsetup", "isLuks", drive.source, run_as_root=True)
+        except ProcessExecutionError as error:
+            if error.exit_code != 1 or error.stderr:  # the device may be unreadable, with data on it
+                raise
+            given = (f"--{name.replace('_', '-')}={parameters[name]}" for name in _LUKS_OPTIONS if parameters.get(name))
+            command = ("cryptsetup", "--batch-mode", "luksFormat", "--type=luks1", "--key-file=-", *given, drive.source)
+            execute(*command, process_input=passphrase, run_as_root=True)
+
+
 def _get_reference(host: Hypervisor, server: str, disk: Disk) -> ConnectionReference:
     address = [disk.connection_type, disk.volume_id, *map(disk.connection_data.get, _ADDRESS)]
     return ConnectionReference.for_device(host, json.dumps(address), server, str(disk.volume_id))
@@ -84,13 +101,19 @@ def _get_connection_data(disk: Disk, use: ConnectionReference) -> dict[str, Any]
 
 @contextmanager
 def _open_connector(host: Hypervisor, disk: Disk) -> Iterator[Any]:
+    """Yield the connector for a volume, holding os-brick's lock on its back end if that has shared targets."""
     with _use_os_brick(host) as library:
-        yield library.InitiatorConnector.factory(
+        from os_brick.initiator.utils import guard_connection
+
+        connector = library.InitiatorConnector.factory(
             disk.connection_type,
             _ROOT_HELPER,
             use_multipath=host.settings.volume_use_multipath,
             device_scan_attempts=host.settings.num_volume_scan_tries,
+            **({"transport": host.settings.iscsi_iface or "default"} if disk.connection_type == "iscsi" else {}),
         )
+        with guard_connection(disk.connection if (disk.connection or {}).get("service_uuid") else {}):
+            yield connector
 
 
 @contextmanager
@@ -119,6 +142,7 @@ def _load(locks: Path) -> Any:
 
     os_brick.setup(cfg.CONF)
     cfg.CONF.set_default("lock_path", str(locks), group="os_brick")
+    cfg.CONF.set_default("lock_path", str(locks), group="oslo_concurrency")  # for `guard_connection`
     if os.geteuid() == 0:  # it needs no privileged helper process then
         privileged.default.set_client_mode(False)
     return connector

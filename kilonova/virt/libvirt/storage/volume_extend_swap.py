@@ -14,7 +14,7 @@ from kilonova.virt.driver import GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
-from kilonova.virt.libvirt.storage import block_jobs, volumes
+from kilonova.virt.libvirt.storage import block_jobs, volume_encryption, volumes
 from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, open_attached_volume
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
@@ -34,6 +34,8 @@ def swap(host: Hypervisor, server: str, old: Disk, new: Disk) -> None:
     """Copy an attached volume to a new volume, switch the guest over, and disconnect the old volume."""
     with open_attached_volume(host, server, old.volume_id) as volume:
         volume.check_not_suspended()
+        if any(map(volume_encryption.get_parameters, (volume.disk, new))):
+            raise GuestUnharmed(reason="an attached volume cannot be swapped or retyped from or to a LUKS volume")
         drive = volumes.connect(host, server, new)
         try:
             if volume.source != drive.source:
@@ -57,8 +59,10 @@ def _resize(volume: AttachedVolume, disk: Disk) -> None:
     """Grow the disk in QEMU, never below its current size: a stale command must not shrink it."""
     capacity, _allocated, _physical = volume.domain.blockInfo(volume.target)
     is_raw_file = volume.format == "raw" and Path(volume.source).is_file()
-    size = max((disk.size or 0) * GIB, capacity, Path(volume.source).stat().st_size if is_raw_file else 0)
-    volume.domain.blockResize(volume.target, size, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
+    size = max((disk.size or 0) * GIB, Path(volume.source).stat().st_size if is_raw_file else 0)
+    if volume.format == "raw" and volume_encryption.get_parameters(volume.disk):
+        size -= volume_encryption.get_header_size(capacity)
+    volume.domain.blockResize(volume.target, max(size, capacity), libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
 
 
 def _mirror(volume: AttachedVolume, drive: Drive) -> None:

@@ -7,44 +7,70 @@ import shlex
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from kilonova.bus.guest import Disk
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.storage import os_brick_volumes, shared_connections
+from kilonova.virt.libvirt.storage import os_brick_volumes, shared_connections, volume_encryption
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
+_NATIVE_IO: Final = {
+    "iscsi": True,
+    "iser": True,
+    "fibre_channel": True,
+    "nfs": True,
+    "scaleio": False,
+    "storpool": False,
+}
+"""The volume types with native I/O in Nova, and whether `use_default_aio_mode_for_volumes` applies to them."""
 
-def _noop(host: Hypervisor, server: str, disk: Disk) -> None:
+
+def _noop(*_: object) -> None:
     """Do nothing, for volume types that need no state on the host."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Transport:
-    """The idempotent connect, disconnect and rescan functions of one volume type."""
+    """The idempotent functions of one volume type.
+
+    format: writes a LUKS header with the given parameters and passphrase, where Cinder leaves that to the host.
+    """
 
     connect: Callable[[Hypervisor, str, Disk], Drive]
     disconnect: Callable[[Hypervisor, str, Disk], None] = _noop
     rescan: Callable[[Hypervisor, str, Disk], None] = _noop
+    format: Callable[[Hypervisor, Drive, dict[str, Any], str], None] = _noop
 
 
 def get_connector(host: Hypervisor) -> dict[str, Any]:
     """Return the host's volume connector properties for Cinder."""
-    base = {"host": host.name, "ip": host.settings.my_ip, "platform": platform.machine(), "os_type": sys.platform}
-    return base | {"multipath": False} | os_brick_volumes.get_connector_properties(host)
+    address = host.settings.my_block_storage_ip or host.settings.my_ip
+    base = {"host": host.name, "ip": address, "platform": platform.machine(), "os_type": sys.platform}
+    return base | {"multipath": False} | os_brick_volumes.get_connector_properties(host, address)
 
 
 def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
-    """Connect a volume to the host for a guest, and return its drive. Raises OSError or SubprocessError."""
+    """Connect a volume to the host for a guest, and return its drive.
+
+    Raises OSError or SubprocessError, and GuestAborted or GuestFailed if its key cannot be read.
+    """
     if not disk.connection:
         raise OSError(f"volume {disk.volume_id} has no connection")
-    if disk.connection_data.get("encrypted"):
-        raise OSError(f"volume {disk.volume_id} is encrypted, which this driver does not support")
+    if disk.connection_data.get("access_mode") not in (None, "", "ro", "rw"):
+        raise OSError(f"volume {disk.volume_id} has an unknown access_mode")
+    transport, luks = _get_transport(disk), volume_encryption.get_parameters(disk)
+    drive = transport.connect(host, server, disk)
+    if luks:
+        secret = volume_encryption.define_secret(host, server, disk, partial(transport.format, host, drive, luks))
+        drive = replace(drive, luks_secret=secret)
     return replace(
-        _get_transport(disk).connect(host, server, disk),
+        drive,
         disk=disk,
+        native_io=disk.connection_type in _NATIVE_IO
+        and not (host.settings.use_default_aio_mode_for_volumes and _NATIVE_IO[disk.connection_type]),
         read_only=disk.connection_data.get("access_mode") == "ro",
         shareable=bool(disk.connection.get("multiattach")),
     )
@@ -111,7 +137,9 @@ _TRANSPORTS: Final = {
     "rbd": _Transport(_connect_rbd),
     "nfs": _Transport(_mount_nfs, _unmount_nfs),
 }
-_OS_BRICK: Final = _Transport(os_brick_volumes.connect, os_brick_volumes.disconnect, os_brick_volumes.rescan)
+_OS_BRICK: Final = _Transport(
+    os_brick_volumes.connect, os_brick_volumes.disconnect, os_brick_volumes.rescan, os_brick_volumes.format_luks
+)
 
 
 def _get_transport(disk: Disk) -> _Transport:

@@ -1,0 +1,64 @@
+"""Decides which commands carry the user's token to an agent, which needs it to read keys and certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from kilonova.bus.guest import Disk, GuestSpec
+from kilonova.bus.guest_commands import DeviceChange, MigrateDiskAndPowerOff, Power, Rebuild, Rescue, Spawn
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.guest_features import VTPM
+from kilonova.compute.servers.password_encryption import PasswordUnreadable
+from kilonova.core import json
+from kilonova.db.queries import block_devices, servers
+
+
+def has_tpm(extra_specs: Mapping[str, Any], image_properties: Mapping[str, Any]) -> bool:
+    """Return whether a flavor and an image ask for an emulated TPM."""
+    return bool(extra_specs.get("hw:tpm_version") or image_properties.get("hw_tpm_version"))
+
+
+def is_signed(image_properties: Mapping[str, Any]) -> bool:
+    """Return whether an image names a certificate in the key manager."""
+    return "img_signature_certificate_uuid" in image_properties
+
+
+def add_token(api: ApiContext, sealed_token: str | None, request: Any) -> Any:
+    """Return a command for an agent with the workflow's user token, if the agent may need it for this command."""
+    if sealed_token is None or not _needs_token(api, request):
+        return request
+    try:
+        return replace(request, ticket=replace(request.ticket, user_token=api.passwords.open(sealed_token)))
+    except PasswordUnreadable:
+        return request  # the agent says which key it cannot read
+
+
+def _needs_token(api: ApiContext, request: Any) -> bool:
+    guest: GuestSpec | None = getattr(request, "guest", None)
+    match request:
+        case Spawn() | Rebuild() if is_signed(request.guest.image.properties):
+            return True
+        case Rescue() if is_signed(request.image.properties):
+            return True
+        case DeviceChange(attach=True, disk=Disk() as disk):
+            return _has_encrypted([disk])
+        case Power(state="running" | "reboot-soft", guest=None) | MigrateDiskAndPowerOff():
+            server = servers.get(api.cells.database(request.ticket.database), request.ticket.server)
+            return server is not None and (VTPM.used_by(api, server) or _moves_encrypted(api, request))
+    return guest is not None and (
+        _has_encrypted(guest.disks) or has_tpm(guest.flavor.get("extra_specs") or {}, guest.image.properties)
+    )
+
+
+def _has_encrypted(disks: Iterable[Disk]) -> bool:
+    return any(disk.connection_data.get("encrypted") for disk in disks)
+
+
+def _moves_encrypted(api: ApiContext, request: Power | MigrateDiskAndPowerOff) -> bool:
+    if isinstance(request, Power):
+        return False  # the host has the keys of attached volumes
+    devices = block_devices.list_for_server(api.cells.database(request.ticket.database), request.ticket.server)
+    return _has_encrypted(Disk(connection=json.loads(device.connection_info or "{}")) for device in devices)
