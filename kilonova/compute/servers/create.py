@@ -30,7 +30,7 @@ from kilonova.compute.servers import (
 )
 from kilonova.compute.servers.boot_devices import BootDevices
 from kilonova.compute.servers.group_membership import join, resolve_group_hint
-from kilonova.compute.servers.key_access import has_tpm, is_signed
+from kilonova.compute.servers.key_access import choose_certificates, has_tpm, is_signed
 from kilonova.compute.servers.names import derive_hostname, format_numbered_name
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
@@ -310,7 +310,7 @@ def _build_template(
     extra = ServerExtra(
         user_data=request.user_data,
         personality=request.personality,
-        trusted_certs=request.trusted_certs,
+        trusted_certs=choose_certificates(api, request.trusted_certs, is_bfv=devices.is_bfv),
         keypairs=keypairs,
     )
     return server, extra

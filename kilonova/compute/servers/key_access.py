@@ -26,6 +26,14 @@ def is_signed(image_properties: Mapping[str, Any]) -> bool:
     return "img_signature_certificate_uuid" in image_properties
 
 
+def choose_certificates(api: ApiContext, requested: list[str] | None, *, is_bfv: bool) -> list[str] | None:
+    """Return the trusted certificates to store for a server: the requested ones, or else the cloud's default."""
+    settings = api.settings
+    if requested or is_bfv or not (settings.verify_glance_signatures and settings.enable_certificate_validation):
+        return requested
+    return list(settings.default_trusted_certificate_ids) or None
+
+
 def add_token(api: ApiContext, sealed_token: str | None, request: Any) -> Any:
     """Return a command for an agent with the workflow's user token, if the agent may need it for this command."""
     if sealed_token is None or not _needs_token(api, request):

@@ -18,6 +18,7 @@ from kilonova.compute.keypairs import get_for_boot as key_for_boot
 from kilonova.compute.servers import actions, flavor_image_validation, lookup, unique_names, update, volume_status
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.create import CertificatesUnsupported, check_limits
+from kilonova.compute.servers.key_access import choose_certificates
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
@@ -90,6 +91,8 @@ def rebuild(
     devices = lookup.list_block_devices(api, found)
     other = _is_different_image(api, ctx, server, image, devices, reimage_allowed=reimage_allowed)
     _check_image(api, server, image, devices, body, other=other)
+    if "trusted_certs" in extra:
+        extra["trusted_certs"] = choose_certificates(api, extra["trusted_certs"], is_bfv=boots_from_volume(devices))
     volume_status.check_in_use(api, ctx, server, devices, "rebuilt")
     if body.get("OS-DCF:diskConfig") is None:
         attributes["auto_disk_config"] = bool(images.get_auto_disk_config(image.properties))

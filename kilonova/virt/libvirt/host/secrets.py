@@ -23,6 +23,7 @@ TPM: Final = "tpm"
 """The purpose of a TPM's secret."""
 
 _PREFIX: Final = "kilonova."
+_COMPLETE: Final = "Its value is set."  # libvirt does not tell whether a private secret has a value
 
 
 def get_uuid(server: str, purpose: str) -> str:
@@ -32,12 +33,10 @@ def get_uuid(server: str, purpose: str) -> str:
 
 def exists(host: Hypervisor, server: str, purpose: str) -> bool:
     """Return whether the host has a guest's secret, with a value."""
-    with errors.ignore(libvirt.VIR_ERR_NO_SECRET):  # also the error for a secret without a value
-        secret = host.connection.get().secretLookupByUUIDString(get_uuid(server, purpose))
-        with errors.ignore(libvirt.VIR_ERR_INVALID_SECRET):  # it has a value, which is private
-            secret.value()
-        return True
-    return False
+    xml = ""
+    with errors.ignore(libvirt.VIR_ERR_NO_SECRET):
+        xml = host.connection.get().secretLookupByUUIDString(get_uuid(server, purpose)).XMLDesc()
+    return _COMPLETE in xml
 
 
 def define(connection: Any, server: str, purpose: str, value: bytes, *, ephemeral: bool, private: bool = True) -> None:
@@ -52,6 +51,8 @@ def define(connection: Any, server: str, purpose: str, value: bytes, *, ephemera
     kind, tag = ("vtpm", "name") if purpose == TPM else ("volume", "volume")
     ET.SubElement(add(element, "usage", type=kind), tag).text = f"{_PREFIX}{server}.{purpose}"
     connection.secretDefineXML(to_text(element)).setValue(value)
+    add(element, "description", _COMPLETE)
+    connection.secretDefineXML(to_text(element))
 
 
 def delete(connection: Any, server: str, purpose: str) -> None:
