@@ -1,4 +1,4 @@
-"""What the agent does with keys before a command reaches the driver.
+"""The agent's handling of keys before a command reaches the driver.
 
 It verifies images, stops no guest that could not start again, and deletes the keys of a guest that is deleted.
 """

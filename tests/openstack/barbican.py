@@ -11,6 +11,7 @@ from keystoneauth1.identity import v3
 
 from tests.openstack.access import ETC, HOSTS, control, wait_long
 
+LIVE = {"host": None, "block_migration": "auto"}
 VERBOSE = """
 [DEFAULT]
 debug = true
@@ -96,6 +97,19 @@ def volume_type(project, *, luks=False, qos=None):
         if qos:
             cinder.delete(f"/qos-specs/{specs['id']}?force=true")
         cinder.delete(f"/types/{made}")
+
+
+def await_failure(server, action):
+    """Wait until the server's latest action has failed, and return its events as an administrator sees them."""
+    compute, path = server.project.admin.compute, f"{server.path}/os-instance-actions"
+
+    def find():
+        latest = compute.get(path)["instanceActions"][0]
+        return (latest["action"], latest["message"]) == (action, "Error") and latest["request_id"]
+
+    request = wait_long(find, explain=lambda: compute.get(path))
+    wait_long(lambda: server.show()["OS-EXT-STS:task_state"] is None)
+    return str(compute.get(f"{path}/{request}"))
 
 
 def list_libvirt_secrets():

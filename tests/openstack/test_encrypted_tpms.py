@@ -6,9 +6,8 @@ from contextlib import ExitStack
 import pytest
 
 from tests.openstack.access import Refused, control, other_host, wait_long
-from tests.openstack.barbican import Barbican, assert_libvirt_secrets, assert_not_leaked, verbose
+from tests.openstack.barbican import LIVE, Barbican, assert_libvirt_secrets, assert_not_leaked, await_failure, verbose
 from tests.openstack.project import NANO
-from tests.openstack.test_encrypted_volumes import LIVE, await_failure
 
 MARK = b"only in this TPM"
 # TPM2_NV_DefineSpace of the index 1500001 with MARK as its password, and TPM2_NV_ReadPublic.

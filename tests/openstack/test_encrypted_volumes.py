@@ -5,11 +5,18 @@ import subprocess
 import pytest
 
 from tests.openstack.access import control, failed, other_host, wait_long
-from tests.openstack.barbican import Barbican, assert_libvirt_secrets, assert_not_leaked, verbose, volume_type
+from tests.openstack.barbican import (
+    LIVE,
+    Barbican,
+    assert_libvirt_secrets,
+    assert_not_leaked,
+    await_failure,
+    verbose,
+    volume_type,
+)
 from tests.openstack.project import MICRO
 
 MARK = "only-the-guest-reads-this"
-LIVE = {"host": None, "block_migration": "auto"}
 
 
 @pytest.fixture(scope="module")
@@ -32,19 +39,6 @@ def get_key(project, volume):
 def read_from_ceph(volume):
     command = f"rbd export --no-progress one/volume-{volume} - | head -c 8000000"
     return subprocess.run(command, shell=True, capture_output=True, check=True).stdout
-
-
-def await_failure(server, action):
-    """Wait until the server's latest action has failed, and return its events as an administrator sees them."""
-    compute, path = server.project.admin.compute, f"{server.path}/os-instance-actions"
-
-    def find():
-        latest = compute.get(path)["instanceActions"][0]
-        return (latest["action"], latest["message"]) == (action, "Error") and latest["request_id"]
-
-    request = wait_long(find, explain=lambda: compute.get(path))
-    wait_long(lambda: server.show()["OS-EXT-STS:task_state"] is None)
-    return str(compute.get(f"{path}/{request}"))
 
 
 def test_an_attached_volume_is_encrypted_and_keeps_its_data(project, luks):

@@ -9,8 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from tests.openstack.access import wait_long
-from tests.openstack.barbican import Barbican, verbose
-from tests.openstack.test_encrypted_volumes import await_failure
+from tests.openstack.barbican import Barbican, await_failure, verbose
 
 DATA = bytes(1 << 20)
 

@@ -19,7 +19,7 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.servers import actions
+from kilonova.compute.servers import actions, key_access
 from kilonova.compute.servers.actions import ROWS, Action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
@@ -89,7 +89,8 @@ def accept_action(
     overrides = tuple(cancel_workflows(connection, tables, server.uuid, actions.get_overridden_workflows(row)))
     if row.action:
         records.start(connection, server.uuid, row.action, ctx)
-    token = api.passwords.seal_token(ctx.auth_token) if row.as_user else None
+    as_user = row.as_user or (row.starts and key_access.may_have_keys(server))
+    token = api.passwords.seal_token(ctx.auth_token) if as_user else None
     event = row.event if server.host else row.offloaded_event or row.event
     order = ActionRecord(
         row.name, row.action, event, host or server.host, overrides, answered=held_s is None, sealed_token=token

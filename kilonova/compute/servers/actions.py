@@ -88,7 +88,8 @@ class Action:
     task_state: set when the action is accepted.
     workflow: the workflow that does the work.
     notification: sent when the workflow starts and ends; a key of `notifications.NOTIFICATIONS`, or empty for none.
-    as_user: the workflow gets the user's token, for calls to other services or for the keys of a guest that it starts.
+    as_user: the workflow gets the user's token.
+    starts: it may start the guest, so it gets the token if the server may have keys in the key manager.
     """
 
     name: str
@@ -102,6 +103,7 @@ class Action:
     host: bool = False
     host_up: bool = False
     as_user: bool = False
+    starts: bool = False
     task_state: str | None = None
     workflow: str = ""
     event: str = ""
@@ -127,9 +129,9 @@ ACTIONS: Final[tuple[Action, ...]] = (
     Action("soft-delete", "delete", tasks=ANY, host=True, task_state="soft-deleting",
            workflow="soft_delete", event="compute_soft_delete_instance", notification="soft_delete"),
     Action("restore", "restore", (s.SOFT_DELETED,), task_state="restoring",
-           workflow="restore", event="compute_restore_instance", notification="restore", as_user=True),
+           workflow="restore", event="compute_restore_instance", notification="restore", starts=True),
     Action("os-start", "start", (s.STOPPED,), host=True, task_state="powering-on",
-           workflow="power", event="compute_start_instance", notification="power_on", as_user=True),
+           workflow="power", event="compute_start_instance", notification="power_on", starts=True),
     Action("os-stop", "stop", (s.ACTIVE, s.ERROR), host=True, task_state="powering-off",
            workflow="power", event="compute_stop_instance", notification="power_off"),
     Action("power-update-on", "start", (s.STOPPED,), lock=False, host=True, task_state="powering-on",
@@ -137,9 +139,9 @@ ACTIONS: Final[tuple[Action, ...]] = (
     Action("power-update-off", "stop", (s.ACTIVE,), lock=False, host=True, task_state="powering-off",
            workflow="power", event="compute_power_update", notification="power_off"),
     Action("reboot-soft", "reboot", (s.ACTIVE,), task_state="rebooting",
-           workflow="power", event="compute_reboot_instance", notification="reboot", as_user=True),
+           workflow="power", event="compute_reboot_instance", notification="reboot", starts=True),
     Action("reboot-hard", "reboot", (*_STABLE, s.ERROR), _HARD_REBOOT_MAY_OVERRIDE, task_state="rebooting_hard",
-           workflow="power", event="compute_reboot_instance", notification="reboot", as_user=True),
+           workflow="power", event="compute_reboot_instance", notification="reboot", starts=True),
     Action("pause", "pause", (s.ACTIVE,), task_state="pausing",
            workflow="power", event="compute_pause_instance", notification="pause"),
     Action("unpause", "unpause", (s.PAUSED,), task_state="unpausing",
@@ -148,11 +150,11 @@ ACTIONS: Final[tuple[Action, ...]] = (
            task_state="suspending",
            workflow="power", event="compute_suspend_instance", notification="suspend"),
     Action("resume", "resume", (s.SUSPENDED,), task_state="resuming",
-           workflow="power", event="compute_resume_instance", notification="resume", as_user=True),
+           workflow="power", event="compute_resume_instance", notification="resume", starts=True),
     Action("rescue", "rescue", (s.ACTIVE, s.STOPPED, s.ERROR), refuses=(VTPM,), host=True, task_state="rescuing",
            workflow="rescue", event="compute_rescue_instance", notification="rescue", as_user=True),
     Action("unrescue", "unrescue", (s.RESCUED,), host=True, task_state="unrescuing",
-           workflow="unrescue", event="compute_unrescue_instance", notification="unrescue", as_user=True),
+           workflow="unrescue", event="compute_unrescue_instance", notification="unrescue", starts=True),
     Action("createImage", "createImage", _STABLE, lock=False, task_state="image_snapshot_pending",
            workflow="snapshot", event="compute_snapshot_instance", notification="snapshot", as_user=True),
     Action("createImage-volumes", "createImage", _STABLE, lock=False,
@@ -173,28 +175,28 @@ ACTIONS: Final[tuple[Action, ...]] = (
            task_state="shelving_offloading",
            workflow="offload", event="compute_shelve_offload_instance", notification="shelve_offload"),
     Action("unshelve", "unshelve", (s.SHELVED_OFFLOADED,), task_state="unshelving",
-           workflow="unshelve", event="get_image_info", notification="unshelve", as_user=True),
+           workflow="unshelve", event="get_image_info", notification="unshelve", starts=True),
     Action("unshelve-on-host", "unshelve", (s.SHELVED,), task_state="unshelving",
-           workflow="unshelve_on_host", event="compute_start_instance", notification="power_on", as_user=True),
+           workflow="unshelve_on_host", event="compute_start_instance", notification="power_on", starts=True),
     Action("resize", "resize", (s.ACTIVE, s.STOPPED), refuses=(ACCELERATORS,), host=True, host_up=True,
            task_state="resize_prep", workflow="resize", event="conductor_migrate_server", notification="resize_finish",
            as_user=True),
     Action("migrate", "migrate", (s.ACTIVE, s.STOPPED), refuses=(ACCELERATORS,), host=True, host_up=True,
            task_state="resize_prep", workflow="resize", event="conductor_migrate_server", notification="resize_finish",
-           as_user=True),
+           starts=True),
     Action("confirmResize", "confirmResize", (s.RESIZED,),
            workflow="confirm_resize", event="compute_confirm_resize", notification="resize_confirm"),
     Action("confirm-after-reset", "confirmResize", lock=False,
            workflow="confirm_resize", event="compute_confirm_resize", notification="resize_confirm"),
     Action("revertResize", "revertResize", (s.RESIZED,), task_state="resize_reverting",
-           workflow="revert_resize", event="compute_revert_resize", notification="resize_revert", as_user=True),
+           workflow="revert_resize", event="compute_revert_resize", notification="resize_revert", starts=True),
     Action("change-cell", "", lock=False, host=True, task_state="resize_finish", workflow="change_cell"),
     Action("evacuate", "evacuate", (s.ACTIVE, s.STOPPED, s.ERROR), ANY, refuses=(SHARES, ACCELERATOR_PORTS, VTPM),
            lock=False, host=True, task_state="rebuilding",
-           workflow="evacuate", event="rebuild_server", notification="rebuild", as_user=True),
+           workflow="evacuate", event="rebuild_server", notification="rebuild", starts=True),
     Action("os-migrateLive", "live-migration", (s.ACTIVE, s.PAUSED),
            refuses=(SHARES, ACCELERATORS, ENCRYPTED_MEMORY, UNMOVABLE_PCI_DEVICES, UNMOVABLE_TPM),
-           task_state="migrating", workflow="live_migration", event="conductor_live_migrate_instance", as_user=True),
+           task_state="migrating", workflow="live_migration", event="conductor_live_migrate_instance", starts=True),
     Action("abort", "live_migration_cancel", tasks=("migrating",)),
     Action("force_complete", "live_migration_force_complete", (s.ACTIVE,), ("migrating",)),
     Action("attach-volume", "attach_volume", _VOLUMES, offloaded_event="api_attach_volume",

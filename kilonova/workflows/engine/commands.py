@@ -64,7 +64,7 @@ def command(
             raise CommandFailed(
                 "command_timeout", f"{row.name} on {target_host}: no report in {seconds:g} seconds", retriable=True
             )
-        run.open_command(row, key_access.add_token(api, run.order.sealed_token, build(api, run, ticket)), ticket)
+        run.open_command(row, key_access.add_token(api, run.order, build(api, run, ticket)), ticket)
         return Parked(((COMMAND, ticket.id),), remaining)
 
     return run_command

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from kilonova.bus.guest import GuestSpec
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed, HypervisorUnreachable
 from kilonova.virt.libvirt.guest import domains, tpm_encryption
-from kilonova.virt.libvirt.host import secrets
+from kilonova.virt.libvirt.host import guest_secrets
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage import volume_encryption
@@ -35,7 +35,7 @@ def check_keys(host: Hypervisor, server: str, guest: GuestSpec | None, *, cached
     try:
         tpm_encryption.check(host, guest)
         for disk in filter(volume_encryption.get_parameters, guest.disks):
-            if not (cached and secrets.exists(host, server, volume_encryption.get_purpose(disk))):
+            if not (cached and guest_secrets.exists(host, server, volume_encryption.get_purpose(disk))):
                 volume_encryption.read_passphrase(host, disk)
     except (GuestAborted, GuestFailed) as error:
         raise GuestUnharmed(reason=error.details["reason"]) from error
@@ -60,15 +60,15 @@ def pruning(host: Hypervisor, server: str) -> Iterator[None]:
 
 def sweep(host: Hypervisor) -> None:
     """Delete the secrets that a killed agent has left. No other driver call may be running."""
-    for server, purpose in secrets.list_all(host) if host.keys else ():
+    for server, purpose in guest_secrets.list_all(host) if host.keys else ():
         if not _is_needed(host, server, purpose) and host.may_clean(f"The secret {purpose} of guest {server}"):
-            secrets.delete(host.connection.get(), server, purpose)
+            guest_secrets.delete(host.connection.get(), server, purpose)
 
 
 def _prune(host: Hypervisor, server: str) -> None:
-    for owner, purpose in secrets.list_all(host) if host.keys else ():
+    for owner, purpose in guest_secrets.list_all(host) if host.keys else ():
         if owner == server and not _is_needed(host, server, purpose):
-            secrets.delete(host.connection.get(), server, purpose)
+            guest_secrets.delete(host.connection.get(), server, purpose)
 
 
 def _is_needed(host: Hypervisor, server: str, purpose: str) -> bool:
@@ -78,6 +78,6 @@ def _is_needed(host: Hypervisor, server: str, purpose: str) -> bool:
     if (domain := domains.find(host, server)) is None:
         return host.get_directory(server).owner == host.name
     spec = domains.read_record(domain).spec
-    if purpose == secrets.TPM:
+    if purpose == guest_secrets.TPM:
         return tpm_encryption.get_security(spec) == "host"
     return purpose in map(volume_encryption.get_purpose, spec.disks)

@@ -25,7 +25,7 @@ from kilonova.core import context
 from kilonova.disk_images import files
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.domain_xml.properties import TPM_VERSION, read_setting
-from kilonova.virt.libvirt.host import secrets
+from kilonova.virt.libvirt.host import guest_secrets
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage.guest_files import TPM_KEY, GuestDirectory
@@ -58,7 +58,7 @@ def get_security(spec: GuestSpec) -> str:
 
 def get_secret_uuid(host: Hypervisor, spec: GuestSpec) -> str | None:
     """Return the UUID of the libvirt secret of a guest's TPM; None unless it has an encrypted TPM."""
-    return secrets.get_uuid(spec.uuid, secrets.TPM) if _find_used_key(host, spec) else None
+    return guest_secrets.get_uuid(spec.uuid, guest_secrets.TPM) if _find_used_key(host, spec) else None
 
 
 def prepare(host: Hypervisor, spec: GuestSpec) -> None:
@@ -73,7 +73,7 @@ def prepare(host: Hypervisor, spec: GuestSpec) -> None:
     if (key := _read_key(directory)) is not None:
         if key.of_service != (security == "deployment"):
             raise GuestAborted(reason=f"{_SECURITY} cannot change to or from deployment.")
-        if security == "host" and not secrets.exists(host, spec.uuid, secrets.TPM):
+        if security == "host" and not guest_secrets.exists(host, spec.uuid, guest_secrets.TPM):
             _define_secret(host, spec, _read_passphrase(host, key))
     elif directory.tpm.exists() or (host.tpm_path / spec.uuid).exists():
         if required:
@@ -100,7 +100,7 @@ def unlocked(host: Hypervisor, spec: GuestSpec) -> Iterator[None]:
         yield
     finally:
         if get_security(spec) != "host":
-            secrets.delete(host.connection.get(), spec.uuid, secrets.TPM)
+            guest_secrets.delete(host.connection.get(), spec.uuid, guest_secrets.TPM)
 
 
 def check_migratable(host: Hypervisor, spec: GuestSpec) -> None:
@@ -115,7 +115,7 @@ def send_secret(host: Hypervisor, spec: GuestSpec, uri: str) -> None:
         passphrase = host.connection.get().secretLookupByUUIDString(secret).value()
         try:
             with closing(libvirt.openAuth(uri, [[], lambda *_: -1, None])) as peer:  # credentials come from auth.conf
-                secrets.define(peer, spec.uuid, secrets.TPM, passphrase, ephemeral=False, private=False)
+                guest_secrets.define(peer, spec.uuid, guest_secrets.TPM, passphrase, ephemeral=False, private=False)
         except libvirt.libvirtError as error:
             LOG.warning("The key of the TPM of guest %s was not sent to %s: %s", spec.uuid, uri, error)
             raise CannotMigrate(reason="the destination's libvirt does not take the key of the guest's TPM") from error
@@ -130,7 +130,7 @@ def delete_key(host: Hypervisor, directory: GuestDirectory, *, only_new: bool = 
     if key is None or directory.owner != host.name or (only_new and key.version != directory.version):
         return
     try:
-        with secrets.use_key_manager(host, "The key of the TPM cannot be deleted") as keys:
+        with guest_secrets.use_key_manager(host, "The key of the TPM cannot be deleted") as keys:
             keys.delete(key.secret)
     except (GuestAborted, GuestFailed) as error:
         if isinstance(error, GuestFailed) and host.keys is not None and not only_new:
@@ -141,7 +141,7 @@ def delete_key(host: Hypervisor, directory: GuestDirectory, *, only_new: bool = 
 def _has_key_manager(host: Hypervisor) -> bool:
     if host.keys is None:
         return False
-    with secrets.use_key_manager(host, _CANNOT_CREATE) as keys:
+    with guest_secrets.use_key_manager(host, _CANNOT_CREATE) as keys:
         return keys.exists()
 
 
@@ -149,7 +149,7 @@ def _create_key(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) ->
     security, passphrase = get_security(spec), base64.b64encode(os.urandom(_PASSPHRASE_BYTES))
     if security not in host.settings.supported_tpm_secret_security:
         raise GuestFailed(reason=f"The host does not offer the {_SECURITY} {security}.")
-    with secrets.use_key_manager(host, _CANNOT_CREATE) as keys:
+    with guest_secrets.use_key_manager(host, _CANNOT_CREATE) as keys:
         token = None if security == "deployment" else _get_owner_token(spec)
         secret = keys.store(f"vTPM secret for instance {spec.uuid}", passphrase, token)
     with files.create_atomically(directory.path / TPM_KEY) as partial:
@@ -179,14 +179,16 @@ def _find_used_key(host: Hypervisor, spec: GuestSpec) -> _Key | None:
 
 
 def _is_kept(host: Hypervisor, spec: GuestSpec) -> bool:
-    return get_security(spec) == "host" and secrets.exists(host, spec.uuid, secrets.TPM)
+    return get_security(spec) == "host" and guest_secrets.exists(host, spec.uuid, guest_secrets.TPM)
 
 
 def _read_passphrase(host: Hypervisor, key: _Key) -> bytes:
-    with secrets.use_key_manager(host, "The key of the TPM cannot be read") as keys:
+    with guest_secrets.use_key_manager(host, "The key of the TPM cannot be read") as keys:
         return keys.read_own(key.secret) if key.of_service else keys.read(key.secret)
 
 
 def _define_secret(host: Hypervisor, spec: GuestSpec, passphrase: bytes) -> None:
     transient = get_security(spec) != "host"
-    secrets.define(host.connection.get(), spec.uuid, secrets.TPM, passphrase, ephemeral=transient, private=transient)
+    guest_secrets.define(
+        host.connection.get(), spec.uuid, guest_secrets.TPM, passphrase, ephemeral=transient, private=transient
+    )

@@ -11,7 +11,7 @@ from typing import Any, Final
 from kilonova.bus.guest import Disk
 from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestAborted
-from kilonova.virt.libvirt.host import secrets
+from kilonova.virt.libvirt.host import guest_secrets
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 _LUKS: Final = ("luks", "LuksEncryptor")
@@ -43,7 +43,7 @@ def get_purpose(disk: Disk) -> str:
 
 def read_passphrase(host: Hypervisor, disk: Disk) -> str:
     """Read a LUKS volume's passphrase, which is its key in hexadecimal. Raises GuestAborted or GuestFailed."""
-    with secrets.use_key_manager(host, f"The key of volume {disk.volume_id} cannot be read") as keys:
+    with guest_secrets.use_key_manager(host, f"The key of volume {disk.volume_id} cannot be read") as keys:
         return keys.read(_get_key_id(disk)).hex()
 
 
@@ -53,11 +53,11 @@ def define_secret(host: Hypervisor, server: str, disk: Disk, prepare: Callable[[
     prepare: called with the passphrase before the secret is defined.
     """
     purpose = get_purpose(disk)
-    if not secrets.exists(host, server, purpose):
+    if not guest_secrets.exists(host, server, purpose):
         passphrase = read_passphrase(host, disk)
         prepare(passphrase)
-        secrets.define(host.connection.get(), server, purpose, passphrase.encode(), ephemeral=False)
-    return secrets.get_uuid(server, purpose)
+        guest_secrets.define(host.connection.get(), server, purpose, passphrase.encode(), ephemeral=False)
+    return guest_secrets.get_uuid(server, purpose)
 
 
 def get_header_size(capacity: int) -> int:
