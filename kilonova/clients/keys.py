@@ -114,6 +114,9 @@ class KeyManager:
 
         for name in ("keystoneauth.session", "keystoneauth.request", "keystoneauth.body"):
             logging.getLogger(name).addFilter(_has_no_payload)
+        self._conf.register_opts(key_manager.key_manager_opts, group="key_manager")
+        if self._conf.key_manager.backend.endswith("ConfKeyManager"):  # Nova's class; castellan knows `fixed_key` too
+            self._conf.set_override("backend", "barbican", group="key_manager")
         try:
             return key_manager.API(self._conf)
         except (ImportError, ValueError) as error:
