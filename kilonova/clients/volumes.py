@@ -218,11 +218,12 @@ class HttpVolumes:
         if not connection:
             return attachment
         path = f"/volumes/{quote_segment(volume)}"
-        if connection.get("driver_volume_type") in _WITHOUT_TARGETS:
-            added: Doc = {"multiattach": bool(self.show(ctx, volume).get("multiattach"))}
-        else:
+        added: Doc = {}
+        if connection.get("driver_volume_type") not in _WITHOUT_TARGETS:
             record = self._show_with_targets(ctx, volume)
             added = {name: record[name] for name in ("multiattach", "shared_targets", "service_uuid") if name in record}
+        elif "multiattach" not in connection:
+            added = {"multiattach": bool(self.show(ctx, volume).get("multiattach"))}
         if (connection.get("data") or connection).get("encrypted"):
             added["encryption"] = self._call(ctx, "GET", f"{path}/encryption", None, _VOLUME, volume=volume)
         return attachment | {"connection_info": added | connection}
