@@ -152,6 +152,7 @@ HARMLESS: Final[Mapping[str, str]] = {
         ironic: api_endpoint
         placement: os_region_name
         vnc: keymap
+        key_manager: insecure
         service_user: auth_strategy
         cells os_region_name: *
         oslo_messaging_rabbit: heartbeat_in_pthread""",

@@ -13,6 +13,7 @@ from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
 from kilonova.wiring.broker import open_bus
 from kilonova.wiring.drivers import open_driver
+from kilonova.wiring.key_manager import create_key_checks
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.service_users import ServiceUsers
 
@@ -29,7 +30,8 @@ def create_agent_service(conf: Any) -> Cloud:
     placement_client, images = users.create_client("placement"), HttpImages(users.create_client("glance"))
     driver = open_driver(conf, directory, AgentSources(bus, images))
     settings, identity = AgentSettings.from_conf(conf), load_agent_id(directory, conf.host)
-    host_agent = Agent(identity, bus, driver, HttpPlacement(placement_client), settings, directory)
+    key_checks = create_key_checks(conf, images, driver.name)
+    host_agent = Agent(identity, bus, driver, HttpPlacement(placement_client), settings, directory, key_checks)
 
     def stop() -> None:
         host_agent.stop()

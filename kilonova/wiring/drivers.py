@@ -19,6 +19,7 @@ from kilonova.conf.load import DRIVER_ALIASES, ConfigError
 from kilonova.core import public_api
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.driver import Driver, HypervisorUnreachable, Sources
+from kilonova.wiring.key_manager import open_key_manager
 
 Factory = Callable[[Any, Path, Sources], Driver]
 
@@ -54,6 +55,7 @@ def _create_libvirt(conf: Any, directory: Path, sources: Sources) -> Driver:
         connection=Connection(uri),
         settings=settings,
         sources=sources,
+        keys=open_key_manager(conf),
         instances_path=Path(settings.instances_path),
         node_uuid=compute_id.load(conf.host, directory, conf.config_file or ()),
         peer_uri=settings.get_peer_uri(address),

@@ -143,9 +143,9 @@ def test_a_32_bit_guest_boots_with_serial_ports_and_volumes_of_each_type(hosts: 
 
 
 def test_an_absent_feature_is_refused_and_leaves_nothing(hosts: Hosts, driver: LibvirtDriver) -> None:
-    spec = guest(hosts, {"hw:tpm_version": "2.0", "hw:tpm_secret_security": "user"})
+    spec = guest(hosts, {"hw:pmem": "small"})
     for call in (driver.validate, driver.start):
-        with pytest.raises(GuestAborted, match="encrypted TPM state"):
+        with pytest.raises(GuestAborted, match="persistent memory"):
             call(HOST, spec)
     assert hosts.clear(driver) == []
     stored = structs.replace(spec, strict=False)

@@ -14,7 +14,17 @@ from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorUnreachable
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import choices, consoles, devices, diagnostics, guest_agent, lifecycle, power, rescue
+from kilonova.virt.libvirt.guest import (
+    choices,
+    consoles,
+    devices,
+    diagnostics,
+    guest_agent,
+    keys,
+    lifecycle,
+    power,
+    rescue,
+)
 from kilonova.virt.libvirt.host import inventory, nova_domains, orphans, resources
 from kilonova.virt.libvirt.host.events import Watcher
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -53,7 +63,7 @@ def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         hypervisor, server = driver.hypervisor(host), _get_server_id(args)
-        with errors.translate(server):
+        with errors.translate(server), keys.pruning(hypervisor, server):
             return driver._watchers[host].run_command(server, lambda: function(hypervisor, *args, **kwargs))
 
     return method
@@ -86,6 +96,7 @@ class LibvirtDriver:
                 directory.mkdir(parents=True, exist_ok=True)
             _wrap_call(image_cache_records.add_legacy_files)(self, host.name)
             _wrap_call(orphans.sweep)(self, host.name)
+            _wrap_call(keys.sweep)(self, host.name)
             capacity.watch(host, self._closed)
             rbd_snapshots.finish_interrupted(host)
             threads.start(f"image-cache-{host.name}", partial(image_cache.run_cleanup_loop, host, self._closed))
@@ -165,6 +176,9 @@ class LibvirtDriver:
     spec = _wrap_call(inventory.get_spec)
     choices = _wrap_call(choices.get_choices)
     guests = _wrap_call(inventory.list_guests)
+
+    check_keys = _wrap_call(keys.check_keys)
+    delete_keys = _wrap_call(keys.delete_keys)
 
     attach = _wrap_change(devices.attach)
     detach = _wrap_change(devices.detach)

@@ -14,7 +14,7 @@ from typing import Final
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.core.image_properties import is_true
 from kilonova.virt.driver import GuestAborted
-from kilonova.virt.libvirt.domain_xml.properties import TPM_VERSION, read_setting
+from kilonova.virt.libvirt.domain_xml.properties import read_setting
 
 _VGPU: Final = re.compile(r"resources[^:]*:VGPU")
 
@@ -53,10 +53,6 @@ def _is_enabled(name: str) -> Callable[[GuestSpec], bool]:
     return lambda spec: is_true(read_setting(spec, f"hw:{name}")) or is_true(read_setting(spec, f"hw_{name}"))
 
 
-def _encrypts_tpm(spec: GuestSpec) -> bool:
-    return bool(read_setting(spec, "hw:tpm_secret_security") and TPM_VERSION.get_value(spec))
-
-
 def _has_mediated_device(spec: GuestSpec) -> bool:
     specs = spec.flavor.get("extra_specs") or {}
     return any(_VGPU.fullmatch(name) and str(amount).strip("0 ") for name, amount in specs.items()) or any(
@@ -70,8 +66,6 @@ def _lacks_pci_device(vif: Vif) -> bool:
 
 # fmt: off
 ABSENT: Final = (
-    Absent("the verification of image signatures", "trusted_image_certificates",
-           "the server has trusted_image_certificates", lambda spec: spec.trusted_certs),
     Absent("the scheduling of SR-IOV and other hardware ports", "binding:vnic_type",
            "a port has a vnic_type other than normal, and no pci_slot in its binding profile",
            lambda spec: any(map(_lacks_pci_device, spec.vifs))),
@@ -81,10 +75,6 @@ ABSENT: Final = (
            "hw:ephemeral_encryption hw_ephemeral_encryption hw:ephemeral_encryption_format "
            "hw_ephemeral_encryption_format hw_ephemeral_encryption_secret_uuid",
            "hw:ephemeral_encryption or hw_ephemeral_encryption is true", _is_enabled("ephemeral_encryption")),
-    Absent("encrypted volumes", "", "the volume's type has encryption",
-           lambda spec: any(disk.connection_data.get("encrypted") for disk in spec.disks)),
-    Absent("encrypted TPM state", "hw:tpm_secret_security",
-           "the guest has a TPM, and hw:tpm_secret_security is set", _encrypts_tpm),
     Absent("persistent memory", "hw:pmem", "hw:pmem is set", lambda spec: read_setting(spec, "hw:pmem")),
     Absent("mediated devices", "resources:VGPU", "the flavor requests a VGPU, or Cyborg binds a mediated device",
            _has_mediated_device),
@@ -111,6 +101,9 @@ OTHER_EFFECTS: Final = (
     Entry("hw:mem_page_size hw_mem_page_size", "Huge pages."),
     Entry("pci_passthrough:alias hw:pci_numa_affinity_policy hw_pci_numa_affinity_policy", "PCI passthrough."),
     Entry("accel:device_profile", "PCI devices from Cyborg."),
+    Entry("trusted_image_certificates img_signature img_signature_hash_method img_signature_key_type "
+          "img_signature_certificate_uuid", "Image [verification](../admin/encryption.md#image-signatures)."),
+    Entry("hw:tpm_secret_security", "Who has the [key of the TPM](../admin/encryption.md#emulated-tpms)."),
     Entry("kernel_id ramdisk_id", "Direct kernel boot."),
     Entry("img_config_drive", "`mandatory` adds a config drive."),
     Entry("img_block_device_mapping img_bdm_v2 img_mappings img_root_device_name", "The server's block devices."),
@@ -133,7 +126,5 @@ IGNORED: Final = (
           "os_skip_agent_inject_ssh", "They are for drivers that Nova has removed."),
     Entry("hw_rng_model", "Its only value is the default, virtio."),
     Entry("os_distro", "Nova derives device models from it only if the optional libosinfo is installed."),
-    Entry("img_signature img_signature_hash_method img_signature_key_type img_signature_certificate_uuid",
-          "Nova reads them only for trusted certificates, or with `[glance] verify_glance_signatures`."),
 )
 # fmt: on

@@ -11,6 +11,7 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.elements import add, put
+from kilonova.virt.libvirt.guest import tpm_encryption
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 _PCI_PARTS: Final = ("domain", "bus", "slot", "function")
@@ -110,6 +111,7 @@ def _add_tpm(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
             raise GuestFailed(reason="The host offers no emulated TPMs.")
         tpm = add(domain, "devices/tpm", model=properties.TPM_MODEL.get_value(spec))
         add(tpm, "backend", type="emulator", version=version, persistent_state="yes")
+        put(tpm, "backend/encryption/@secret", tpm_encryption.get_secret_uuid(host, spec))
 
 
 def _add_iommu(domain: ET.Element, spec: GuestSpec) -> None:

@@ -23,7 +23,7 @@ from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import GuestFailed, GuestState, Keep
 from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
-from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.guest import consoles, domains, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -112,6 +112,7 @@ def define(host: Hypervisor, spec: GuestSpec) -> Domain:
     """Create a guest's missing disks, connect its volumes, and define its domain without starting it."""
     support_matrix.check(spec)
     drives = prepare_drives(host, spec)
+    tpm_encryption.prepare(host, spec)
     domain = define_domain(host, Record.from_spec(spec), drives)
     if spec.config_drive:
         addresses = device_addresses.read_addresses(spec, domains.read_xml(domain, inactive=True))
@@ -180,7 +181,8 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
                 interfaces.plug(host, spec, vif)
             tpm.restore(host, spec.uuid)
             consoles.create_log(host, spec.uuid)
-            domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
+            with tpm_encryption.unlocked(host, spec):
+                domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
             ownership.record_clients(host, host.get_directory(spec.uuid))
     return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
 
@@ -237,6 +239,8 @@ def _roll_back_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> It
                     ownership.release(host, directory, delete=not spec.kept_pool)
                 except OSError:  # the directory stays, so that `remove` tries again
                     raise error from None
+            if directory.path / guest_files.TPM_KEY not in files:
+                tpm_encryption.delete_key(host, directory, only_new=True)
             for path in directory.list_files() - files - {directory.tpm}:
                 guest_files.delete(path)
             if not directory.list_files():

@@ -22,6 +22,7 @@ from kilonova.virt.host import CellFacts, HostIdentity, HostState
 from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
+from kilonova.virt.libvirt.guest import keys
 from kilonova.virt.libvirt.host import compute_id, hardware, traits
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
@@ -115,7 +116,7 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
         memory_mb=memory_mb,
         cells=tuple(hardware.scale_cell(cell, memory_mb / total_mb) for cell in hardware.parse_cells(host_caps)),
         capabilities=traits.get_compute_traits(host.settings, domain_caps, connection.getVersion()),
-        traits=traits.get_cpu_traits(_get_guest_cpu_flags(host, domain_caps)),
+        traits=keys.get_traits(host) | traits.get_cpu_traits(_get_guest_cpu_flags(host, domain_caps)),
     )
 
 

@@ -40,7 +40,6 @@ _TPM_CAPABILITY_PATHS: Final = {
     "SECURITY_TPM_2_0": "devices/tpm/enum[@name='backendModel'][value='emulator']",
     "SECURITY_TPM_TIS": "devices/tpm/enum[@name='model'][value='tpm-tis']",
     "SECURITY_TPM_CRB": "devices/tpm/enum[@name='model'][value='tpm-crb']",
-    "SECURITY_TPM_SECRET_SECURITY_USER": "devices/tpm",  # the scheduler asks for it if a flavor names no policy
 }
 _QEMU_WITH_IGB: Final = 8_000_000
 _CPU: Final = "HW_CPU_X86_"

@@ -16,7 +16,7 @@ from typing import Any
 from kilonova.bus.guest import Disk, GuestSpec, Version
 from kilonova.disk_images import files
 from kilonova.virt.driver import GuestFailed, GuestNotFound
-from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.guest import domains, lifecycle, tpm_encryption
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.migration import file_transfer, tpm
@@ -101,6 +101,8 @@ def discard(host: Hypervisor, server: str, migration: str, version: Version, dis
         versions.discard(host, directory, other)
         if _find(host, server, migration, other_version) is None:
             ownership.release(host, directory, delete=False)
+        if version == "copy":
+            tpm_encryption.delete_key(host, directory, only_new=True)
         (_rename_aside(host, server) if directory == current else directory).delete()
     if not current.path.exists() and (aside := _get_inactive_directory(host, server, other)).path.exists():
         _make_current(host, server, aside)

@@ -20,7 +20,7 @@ from kilonova.disk_images import files, qemu_img
 from kilonova.virt.driver import GuestNotFound, GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import to_text
-from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
+from kilonova.virt.libvirt.guest import consoles, domains, lifecycle, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -115,6 +115,7 @@ def check(host: Hypervisor, server: str, migration: str, offer: DriverData, bloc
     if block is False and destination.copied:
         raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
     live_thread.build_parameters(host, domain, destination)  # refuses an offer that lacks a device
+    tpm_encryption.send_secret(host, domains.read_record(domain).spec, destination.uri)
     return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in destination.copied), offer)
 
 
@@ -175,6 +176,7 @@ def _get_migratable_domain(host: Hypervisor, server: str) -> Domain:
     domain = domains.get(host, server)
     if not domain.isActive():
         raise CannotMigrate(reason="the guest is not running")
+    tpm_encryption.check_migratable(host, domains.read_record(domain).spec)
     xml = domains.read_xml(domain)
     if xml.findall("devices/hostdev") or xml.findall("devices/interface[@type='hostdev']"):
         raise CannotMigrate(reason="the guest has PCI devices of its host")

@@ -89,6 +89,8 @@ TESTED_ELSEWHERE = {
     **dict.fromkeys(("img_hv_type", "img_hv_requested_version", "capabilities:KEY"), SCHEDULER[0]),
     **dict.fromkeys(("group_policy", "resources:CLASS", "trait:NAME"), SCHEDULER[1]),
     "aggregate_instance_extra_specs:KEY": SCHEDULER[0],
+    **dict.fromkeys(filter(re.compile("img_signature|trusted_").match, NOVA), "openstack/test_signed_images.py"),
+    "hw:tpm_secret_security": "openstack/test_encrypted_tpms.py",
     "guest_format": "http/compute/test_block_devices.py",
     **dict.fromkeys(("hw_rescue_device", "hw_rescue_bus"), "http/compute/test_rescue.py"),
     **dict.fromkeys(("tag", "config_drive"), "guests/test_storage.py"),
@@ -187,15 +189,12 @@ def test_ignored_settings_change_nothing(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 REFUSED = [
-    ("image signatures", guest({}, trusted_certs=("certificate",))),
     ("SR-IOV", guest({}, vifs=(Vif("port", vnic_type="direct", vif_type="ovs"),))),
     ("SR-IOV", guest({}, vifs=(Vif("port", vnic_type="accelerator-direct"),))),
     ("encrypted memory", guest({"hw:mem_encryption": "True"})),
     ("encrypted memory", guest({"hw_mem_encryption": "yes"})),
     ("encrypted local disks", guest({"hw:ephemeral_encryption": "true"})),
     ("encrypted local disks", guest({"hw_ephemeral_encryption": "true"})),
-    ("encrypted volumes", guest({}, disks=(Disk(connection={"data": {"encrypted": True}}),))),
-    ("encrypted TPM state", guest({"hw_tpm_version": "2.0", "hw:tpm_secret_security": "user"})),
     ("persistent memory", guest({"hw:pmem": "SMALL"})),
     ("mediated devices", guest({"resources1:VGPU": "10"})),
     ("mediated devices", guest({}, accelerators=({"attach_handle_type": "MDEV"},))),
