@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from oslo_config import cfg
 
 OPTS = (
@@ -22,3 +24,9 @@ def build_type_options(name: str) -> tuple[cfg.Opt, ...]:
         cfg.StrOpt("mdev_class", default="VGPU", regex=r"^(VGPU|CUSTOM_[A-Z0-9_]+)$", max_length=255),
         cfg.IntOpt("max_instances", min=1),
     )
+
+
+def find_type(key: str) -> str | None:
+    """Return the type of mediated devices that an option `group.name` configures, in lower case, or None."""
+    match = re.fullmatch(r"mdev_(.+)\.(?:device_addresses|mdev_class|max_instances)|vgpu_(.+)\.device_addresses", key)
+    return (match[1] or match[2]).lower() if match else None

@@ -193,7 +193,6 @@ def _get_event_status(run: AnyRun, arq: str) -> str | None:
 
 def _describe(arq: Doc) -> dict[str, Any]:
     """Return the fields of a bound ARQ that hypervisors need."""
-    return {
-        key: arq.get(key)
-        for key in ("uuid", "device_profile_group_id", "device_rp_uuid", "attach_handle_type", "attach_handle_info")
-    }
+    keys = ("uuid", "device_profile_group_id", "device_rp_uuid", "attach_handle_type", "attach_handle_info")
+    of_mdev = ("attach_handle_uuid",) if arq.get("attach_handle_type") == "MDEV" else ()
+    return {key: arq.get(key) for key in (*keys, *of_mdev)}

@@ -5,13 +5,16 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.core.numa import cpus
 from kilonova.core.pci.addresses import is_address
 from kilonova.core.pci.devices import DeviceType, PciDevice
 from kilonova.virt.host import CellFacts
+from kilonova.virt.libvirt.host import sysfs
+
+_QEMU_WITH_SEV_ES: Final = 8_000_000
 
 
 def parse_cpu_info(capabilities: ET.Element) -> dict[str, Any]:
@@ -48,6 +51,23 @@ def scale_cell(cell: CellFacts, fraction: float) -> CellFacts:
     """Return a NUMA node scaled to a fraction of its memory, for hosts that share one machine."""
     pages = tuple((size, int(count * fraction)) for size, count in cell.pages)
     return replace(cell, memory_mb=int(cell.memory_mb * fraction), pages=pages)
+
+
+def count_encrypted_guests(domain_capabilities: ET.Element, qemu_version: int) -> dict[str, int]:
+    """Return how many guests can have encrypted memory, for each model that kernel, QEMU and libvirt support.
+
+    SEV-ES and SEV-SNP share their keys, so a host offers only the newer one that its kernel has enabled.
+    """
+    sev = domain_capabilities.find("features/sev[@supported='yes']")
+    if sev is None or not sysfs.is_kvm_amd_enabled("sev"):
+        return {}
+    counts, shared = {"amd-sev": int(sev.findtext("maxGuests", "0"))}, int(sev.findtext("maxESGuests", "0"))
+    if sysfs.is_kvm_amd_enabled("sev_snp"):
+        if domain_capabilities.find("features/launchSecurity/enum[@name='sectype'][value='sev-snp']") is not None:
+            counts["amd-sev-snp"] = shared
+    elif sysfs.is_kvm_amd_enabled("sev_es") and qemu_version >= _QEMU_WITH_SEV_ES:
+        counts["amd-sev-es"] = shared
+    return {model: count for model, count in counts.items() if count}
 
 
 def list_pci_devices(directory: Path = Path("/sys/bus/pci/devices")) -> tuple[PciDevice, ...]:
