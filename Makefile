@@ -18,14 +18,13 @@ OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guest
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
-	openstack-ceph
-OPENSTACK_PARTS += openstack-keys
+	openstack-keys openstack-ceph openstack-cloud-init
 # The tests that need Manila, Cyborg or Barbican
 SHARE_TESTS := tests/contract/clients/test_shares.py tests/openstack/test_shares.py
 ACCELERATOR_TESTS := tests/contract/clients/test_accelerators.py tests/openstack/test_accelerators.py
 CEPH_TESTS := tests/openstack/test_ceph_disks.py tests/openstack/test_host_upgrade.py
 KEY_TESTS := $(addprefix tests/openstack/test_,encrypted_volumes.py encrypted_tpms.py signed_images.py)
-NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS))
+NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_cloud_init.py)
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
 FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
@@ -122,6 +121,12 @@ openstack-accelerators: $(VENV)/.volumes  ## Add Cyborg to the cloud, and test i
 
 openstack-ceph: $(VENV)/.volumes  ## Give Glance a store in Ceph, and test local disks there and the upgrade of a host
 	$(CLOUD) run +rbd $(PYTEST) --tier full $(CEPH_TESTS) $(ARGS)
+
+openstack-cloud-init: $(VENV)/.volumes build/debian-image/disk  ## Boot Debian with cloud-init, from metadata and from a config drive
+	$(CLOUD) run $(PYTEST) --tier full tests/openstack/test_cloud_init.py $(ARGS)
+
+build/debian-image/disk: tests/openstack/setup/debian-image
+	$< $(@D)
 
 # The other parts of test-full
 

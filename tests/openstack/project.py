@@ -212,11 +212,11 @@ class Server:
         self._boot_ids |= wait_long(lambda: set(ready.findall(self.console())) - self._boot_ids, explain=self.console)
         return self
 
-    def run(self, command):
+    def run(self, command, user="root"):
         """Return what a shell command prints in the guest, where it must succeed."""
         wait_long(lambda: _greets(self.address), explain=self.console)
         options = [f"-o{option}" for option in SSH_OPTIONS]
-        return output("ssh", "-F/dev/null", *options, f"-i{self.project.key}", f"root@{self.address}", command)
+        return output("ssh", "-F/dev/null", *options, f"-i{self.project.key}", f"{user}@{self.address}", command)
 
     def write(self, path, text):
         """Write to the beginning of a file or disk."""
@@ -265,6 +265,6 @@ class Server:
 def _greets(address):
     try:
         with socket.create_connection((address, 22), timeout=3) as connection:
-            return connection.recv(64).startswith(b"SSH-2.0-dropbear")
+            return connection.recv(64).startswith(b"SSH-2.0-")
     except OSError:
         return False

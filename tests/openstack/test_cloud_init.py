@@ -1,0 +1,50 @@
+"""Debian 12 with the real cloud-init, from the image that `make openstack-cloud-init` builds."""
+
+from base64 import b64encode
+from pathlib import Path
+
+import pytest
+
+from tests.openstack.access import wait_long
+
+IMAGE = Path(__file__).parents[2] / "build/debian-image"
+USER_DATA = "#cloud-config\nwrite_files:\n- {path: /written, content: grüße}\nruncmd:\n- hostname > /ran\n"
+
+
+@pytest.fixture(scope="module")
+def debian(module_project):
+    glance, made = module_project.admin.image, []
+
+    def upload(name, disk_format, **properties):
+        record = {"name": name, "disk_format": disk_format, "container_format": "bare", "visibility": "public"}
+        made.append(glance.post("/images", record | properties)["id"])
+        glance.upload(f"/images/{made[-1]}/file", (IMAGE / name).read_bytes())
+        return made[-1]
+
+    boot = {"kernel_id": upload("kernel", "raw"), "ramdisk_id": upload("ramdisk", "raw")}
+    yield upload("disk", "qcow2", hw_cdrom_bus="scsi", **boot)  # Debian's cloud kernel has no driver for IDE
+    for image in made:
+        glance.delete(f"/images/{image}")
+
+
+@pytest.mark.parametrize("source", ["OpenStack", "ConfigDrive"])
+def test_cloud_init_gets_key_host_name_network_and_user_data(project, debian, source):
+    """With a config drive, the subnet has no DHCP, so that only `network_data.json` can configure the interface."""
+    neutron = project.member.network
+    (subnet,) = neutron.get(f"/subnets?network_id={project.network}")["subnets"]
+    neutron.put(f"/subnets/{subnet['id']}", {"subnet": {"enable_dhcp": source == "OpenStack"}})
+    server = project.create(
+        name="Web Server",
+        imageRef=debian,
+        flavorRef=project.new_flavor(ram=512, disk=2),
+        user_data=b64encode(USER_DATA.encode()).decode(),
+        config_drive=source == "ConfigDrive",
+    ).becomes("ACTIVE")
+    wait_long(lambda: " finished at " in server.console(), seconds=900, explain=server.console)
+    assert f"Datasource DataSource{source}" in server.console()
+
+    (port,) = neutron.get(f"/ports?device_id={server.id}")["ports"]
+    facts = server.run("cat /ran /written; echo; cat /var/lib/cloud/data/instance-id; ip -o address; ip link", "debian")
+    assert facts.splitlines()[:3] == ["web-server", "grüße", server.id]
+    assert f"inet {port['fixed_ips'][0]['ip_address']}/24" in facts
+    assert f"mtu {neutron.get(f'/networks/{project.network}')['network']['mtu']} " in facts
