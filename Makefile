@@ -38,7 +38,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-openstack test-differential test-full list-parts one-core-parts $(FULL_PARTS) screenshots find docs dist release lock clean
+.PHONY: help up venv client peers test-integration test-openstack test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) screenshots find docs dist release lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -65,6 +65,10 @@ test-openstack: $(VENV)/.dev  ## Test beside real OpenStack services; as root on
 test-differential: $(VENV)/.dev  ## Record a real Nova and compare Kilonova with it; as root on Debian 12 (some with ARGS=flavors)
 	KILONOVA_TEST_COMPUTE=nova $(CLOUD) run $(VENV)/bin/python -m tests.differential.record $(ARGS)
 	$(PYTEST) tests/differential -k "not postgresql and not mariadb"
+
+nova-domains: $(VENV)/.dev  ## Record the domain XML that Nova generates, for tests/guests/test_nova_domains.py; as root on Debian 12
+	KILONOVA_TEST_COMPUTE=nova $(CLOUD) install
+	.venv-nova/bin/python -W ignore tests/guests/nova_domains/record.py
 
 test-full: $(VENV)/.dev  ## Run everything, but for parts that have passed for the same files (some with PARTS="proofs tempest")
 	@$(CLOUD) share $(VENV)/bin/python -m tools.run_parts --resume build/test-full $(or $(PARTS),$(FULL_PARTS))

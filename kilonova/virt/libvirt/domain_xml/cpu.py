@@ -57,8 +57,12 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
     if claimed:
         for cell in claimed.cells:
             _add_cell(domain, cell)
-        _add_pinning(domain, claimed, {cell.id: cell.cpus & (unpinned or all_cpus) for cell in cells}, shared)
-        _add_realtime(domain, settings, spec)
+        nodes = cpus.to_mask(cell.host_cell or 0 for cell in claimed.cells)
+        add(domain, "numatune/memory", mode="strict", nodeset=cpus.format_mask(nodes))
+        floating = {cell.id: cell.cpus & (unpinned or all_cpus) for cell in cells}
+        _add_pinning(domain, claimed, floating, shared, realtime := _get_realtime_cpus(spec))
+        if realtime:
+            _add_realtime(domain, settings, realtime)
 
 
 def _choose_topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:
@@ -67,7 +71,7 @@ def _choose_topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[in
     The closest to the preferred counts wins, then the one with the fewest threads, then with the most sockets.
     """
     preferred, limits = _get_constraints(spec)
-    if claimed and not any(preferred):
+    if claimed and not any(preferred) and not spec.strict:
         threads = min((core.bit_count() for cell in claimed.cells for core in cell.siblings), default=1)
         preferred = (len(claimed.cells), 0, threads)
     divisors = [count for count in range(1, spec.vcpus + 1) if spec.vcpus % count == 0]
@@ -97,13 +101,16 @@ def _add_cell(domain: ET.Element, cell: GuestCell) -> None:
         add(domain, "memoryBacking/hugepages/page", size=cell.page_size, unit="KiB", nodeset=cell.id)
 
 
-def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[int, int], shared: int) -> None:
+def _add_pinning(
+    domain: ET.Element, claimed: GuestTopology, floating: Mapping[int, int], shared: int, realtime: int
+) -> None:
     """Add the pinning of vCPUs and emulator threads to the domain XML.
 
     claimed: the guest's claimed NUMA topology.
     floating: for each host NUMA cell, the mask of CPUs that unpinned vCPUs may use.
+    realtime: the mask of the vCPUs whose host CPUs the emulator threads must not use, because they would never run.
     """
-    used = isolated = 0
+    used = ordinary = isolated = 0
     for cell in claimed.cells:
         masks = dict.fromkeys(cpus.list_cpus(cell.cpuset), floating[cell.host_cell or 0])
         masks |= {vcpu: cpus.to_mask([host_cpu]) for vcpu, host_cpu in cell.pinning}
@@ -111,16 +118,20 @@ def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[i
         for vcpu, mask in sorted(masks.items()):
             add(domain, "cputune/vcpupin", vcpu=vcpu, cpuset=cpus.format_mask(mask))
             used |= mask
+            ordinary |= 0 if realtime >> vcpu & 1 else mask
     emulator = shared if claimed.emulator_threads == "share" else isolated
-    add(domain, "cputune/emulatorpin", cpuset=cpus.format_mask(emulator or used))
+    add(domain, "cputune/emulatorpin", cpuset=cpus.format_mask(emulator or ordinary or used))
 
 
-def _add_realtime(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec) -> None:
+def _get_realtime_cpus(spec: GuestSpec) -> int:
     if not properties.REALTIME.get_value(spec):
-        return
+        return 0
     all_cpus, mask = cpus.range_mask(spec.vcpus), properties.REALTIME_MASK.get_value(spec)
-    chosen = cpus.format_mask(cpus.parse(mask, all_cpus=all_cpus) if mask else all_cpus)
+    return cpus.parse(mask, all_cpus=all_cpus) if mask else all_cpus
+
+
+def _add_realtime(domain: ET.Element, settings: LibvirtSettings, realtime: int) -> None:
     priority = settings.realtime_scheduler_priority
-    add(domain, properties.REALTIME.becomes, vcpus=chosen, scheduler="fifo", priority=priority)
+    add(domain, properties.REALTIME.becomes, vcpus=cpus.format_mask(realtime), scheduler="fifo", priority=priority)
     add(domain, "memoryBacking/nosharepages")
     add(domain, "memoryBacking/locked")

@@ -29,7 +29,8 @@ def build_interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
     interface = _build_vhost_user(host, spec, vif) if bindings.is_vhost_user(vif) else _build_tap(host, spec, vif)
     put(interface, "mac/@address", vif.mac or None)
     add(interface, "model", type=model)
-    add(interface, "rom", enabled="no")  # guests do not boot from the network, and loading iPXE takes time
+    if host.settings.emulated or not spec.strict:  # an emulated CPU takes long to load iPXE
+        add(interface, "rom", enabled="no")
     if model == "virtio":
         put(interface, "mtu/@size", vif.network.mtu)
         put(interface, "driver/@queues", count if count > 1 else None)

@@ -19,6 +19,7 @@ DIRECT_BOOT: Final = {"kernel": "os/kernel", "ramdisk": "os/initrd"}
 """The drive roles of direct kernel boot, and the XPath of each in a domain."""
 
 _PCIE_PORTS: Final = 16
+_ENLIGHTENMENTS: Final = ("runtime", "reset", "frequencies", "tlbflush", "ipi")
 _HIDDEN_VENDOR: Final = "1234567890ab"
 _PRODUCT: Final = "OpenStack Compute"  # cloud-init looks for the metadata service only on products that it knows
 
@@ -55,6 +56,8 @@ def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: S
     add(domain, "os/type", "hvm", arch=architecture, machine=choose_machine_type(host, spec))
     add(domain, "features/acpi")
     add(domain, "features/apic")
+    if spec.strict:
+        add(domain, "features/vmcoreinfo")
     if host.settings.emulated:
         add(domain, "features/tcg/tb-cache", host.settings.tb_cache_size, unit="MiB")
     if is_q35(host, spec):
@@ -100,7 +103,7 @@ def _get_command_line(spec: GuestSpec) -> str:
 def _add_smbios(domain: ET.Element, spec: GuestSpec) -> None:
     add(domain, "os/smbios", mode="sysinfo")
     entries = {"manufacturer": "Kilonova", "product": _PRODUCT, "serial": spec.uuid, "uuid": spec.uuid}
-    for name, value in entries.items():
+    for name, value in (entries | ({"family": "Virtual Machine"} if spec.strict else {})).items():
         add(domain, "sysinfo[@type='smbios']/system/entry", value, name=name)
 
 
@@ -114,7 +117,13 @@ def _add_clock(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
     if windows:
         add(clock, "timer", name="hypervclock", present="yes")
         hyperv = add(domain, properties.OS_TYPE.becomes)
-        for enlightenment in ("relaxed", "vapic", "vpindex", "synic", "stimer"):
+        for enlightenment in (
+            "relaxed",
+            "vapic",
+            "vpindex",
+            "synic",
+            *(_ENLIGHTENMENTS if spec.strict else ["stimer"]),
+        ):
             add(hyperv, enlightenment, state="on")
         add(hyperv, "spinlocks", state="on", retries=8191)
         if any(row.get_value(spec) for row in properties.HIDE_HYPERVISOR):

@@ -27,7 +27,7 @@ def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, seria
     _add_usb_controller(domain, spec)
     _add_virtio_services(domain, host, spec)
     _add_tpm(domain, host, spec)
-    _add_iommu(domain, spec)
+    _add_iommu(domain, host, spec)
     _add_pci_devices(domain, spec)
 
 
@@ -58,9 +58,10 @@ def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None
 
 
 def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
-    properties.apply([properties.VIDEO_MODEL], spec, domain)
+    if model := properties.VIDEO_MODEL.get_value(spec) or _choose_video_model(domain, spec):
+        put(domain, properties.VIDEO_MODEL.becomes, model)
     requested, limit = properties.VIDEO_RAM.get_value(spec), properties.VIDEO_RAM_LIMIT.get_value(spec)
-    if requested and (limit or spec.strict):
+    if model and requested and (limit or spec.strict):
         if requested > (limit := limit or 0):
             raise GuestAborted(
                 reason=f"hw_video_ram is {requested} MiB, but the flavor's hw_video:ram_max_mb allows {limit}."
@@ -68,12 +69,22 @@ def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
         put(domain, properties.VIDEO_RAM.becomes, requested * 1024)
 
 
+def _choose_video_model(domain: ET.Element, spec: GuestSpec) -> str | None:
+    return ("virtio" if _has_graphics(domain) else None) if spec.strict else "vga"
+
+
+def _has_graphics(domain: ET.Element) -> bool:
+    return domain.find("devices/graphics") is not None
+
+
 def _add_input(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
-    if bus := properties.INPUT_BUS.get_value(spec):
-        add(domain, "devices/input", type="keyboard", bus=bus)
-    default_bus = None if host.settings.emulated or properties.USB_MODEL.get_value(spec) == "none" else "usb"
-    if bus := bus or properties.POINTER.get_value(spec) or default_bus:
-        add(domain, "devices/input", type="tablet", bus=bus)
+    unwanted = host.settings.emulated or (spec.strict and not _has_graphics(domain))
+    default_bus = None if unwanted or properties.USB_MODEL.get_value(spec) == "none" else "usb"
+    bus = properties.INPUT_BUS.get_value(spec)
+    buses = {"tablet": bus or properties.POINTER.get_value(spec) or default_bus, "keyboard": bus}
+    for kind in buses if spec.strict else reversed(buses):  # the order decides their addresses
+        if buses[kind]:
+            add(domain, "devices/input", type=kind, bus=buses[kind])
 
 
 def _add_usb_redirection(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
@@ -87,11 +98,18 @@ def _add_usb_redirection(domain: ET.Element, host: Hypervisor, spec: GuestSpec) 
 def _add_usb_controller(domain: ET.Element, spec: GuestSpec) -> None:
     needed = any("usb" in (element.get("bus"), element.get("model")) for element in domain.iterfind("devices//*"))
     model = properties.USB_MODEL.get_value(spec) or "none"
-    put(domain, properties.USB_MODEL.becomes, "qemu-xhci" if needed and model == "none" else model)
+    if not (needed and model == "none"):
+        put(domain, properties.USB_MODEL.becomes, model)
+    elif spec.strict:  # libvirt chooses the machine's own controller
+        add(domain, "devices/controller", type="usb")
+    else:
+        put(domain, properties.USB_MODEL.becomes, "qemu-xhci")
 
 
 def _add_virtio_services(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
     balloon = add(domain, "devices/memballoon", model="virtio")
+    if spec.strict:
+        balloon.attrib |= {"autodeflate": "on", "freePageReporting": "on"}
     add(balloon, "stats", period=max(host.settings.mem_stats_period_seconds, 0))
     if properties.RNG.get_value(spec):
         rng = add(domain, properties.RNG.becomes, model="virtio")
@@ -114,10 +132,12 @@ def _add_tpm(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
         put(tpm, "backend/encryption/@secret", tpm_encryption.get_secret_uuid(host, spec))
 
 
-def _add_iommu(domain: ET.Element, spec: GuestSpec) -> None:
+def _add_iommu(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
     properties.apply([properties.IOMMU], spec, domain)
     if properties.IOMMU.get_value(spec) == "intel":
-        add(domain, "devices/iommu/driver", intremap="on", caching_mode="on")
+        driver = add(domain, "devices/iommu/driver", intremap="on", caching_mode="on")
+        if spec.strict:
+            driver.attrib |= {"iotlb": "on", "aw_bits": "48"} | ({} if host.settings.emulated else {"eim": "on"})
         add(domain, "features/ioapic", driver="qemu")
 
 

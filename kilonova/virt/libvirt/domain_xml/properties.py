@@ -132,7 +132,7 @@ PACKED_RING: Final = Property(
     "Virtio interfaces use packed queues.")
 VIDEO_MODEL: Final = Property(
     "hw_video_model", one_of("vga", "virtio", "cirrus", "qxl", "bochs", "vmvga", "none"),
-    "devices/video/model/@type", "Graphics card.", "vga")
+    "devices/video/model/@type", "Graphics card. Unset: virtio, if the host has VNC or SPICE.")
 VIDEO_RAM: Final = Property(
     "hw_video_ram", number(), "devices/video/model/@vram", "MiB of video memory. It needs a flavor with a limit.")
 VIDEO_RAM_LIMIT: Final = Property(
@@ -143,7 +143,7 @@ POINTER: Final = Property(
 INPUT_BUS: Final = Property("hw_input_bus", one_of("usb", "virtio"), "devices/input/@bus", "A tablet and a keyboard.")
 USB_MODEL: Final = Property(
     "hw:usb_model hw_usb_model", one_of("qemu-xhci", "nec-xhci", "none"), "devices/controller[@type='usb']/@model",
-    "USB controller. Unset or `none`: qemu-xhci, if a device needs one.")
+    "USB controller. Unset or `none`: the machine type's own, if a device needs one.")
 REDIRECTED_USB: Final = Property(
     "hw:redirected_usb_ports hw_redirected_usb_ports", number(0, 15), "devices/redirdev",
     "Ports for the USB devices of a SPICE client, on hosts with `[spice] enabled`.", lenient=True)

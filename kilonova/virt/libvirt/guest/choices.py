@@ -12,7 +12,7 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 _TABLET: Final = "devices/input[@type='tablet'][@bus='usb']"
-_DEFAULTED: Final = (properties.DISK_BUS, properties.VIDEO_MODEL, properties.VIF_MODEL)
+_DEFAULTED: Final = (properties.DISK_BUS, properties.VIF_MODEL)
 
 
 def get_choices(host: Hypervisor, server: str) -> dict[str, str]:
@@ -26,6 +26,7 @@ def get_choices(host: Hypervisor, server: str) -> dict[str, str]:
         properties.MACHINE.names: machine_type,
         properties.CDROM_BUS.names: machine.get_default_cdrom_bus(machine_type),
         properties.POINTER.names: None if xml.find(_TABLET) is None else "usbtablet",
+        properties.VIDEO_MODEL.names: next((model.get("type") for model in xml.iterfind("devices/video/model")), None),
     } | {row.names: row.get_value(spec) for row in _DEFAULTED}
     stated = spec.image.properties
     choices = {f"image_{name}": value for name, value in chosen.items() if value and not stated.get(name)}

@@ -50,7 +50,7 @@ def volume(source: str = "/dev/volume", kind: Any = "block", data: Any = None, *
         ({"hw:serial_port_count": "4", "hw_serial_port_count": "2"}, "devices/serial/@type", ["pty", "pty"]),
         ({"hw:serial_port_count": "3", "hw_serial_port_count": "0"}, "devices/serial/@type", ["pty"] * 3),
         ({"hw:serial_port_count": "8", "hw_serial_port_count": "1"}, "devices/serial/@type", ["pty"]),
-        ({"hw_usb_model": "none", "hw_input_bus": "usb"}, "devices/controller[@type='usb']/@model", ["qemu-xhci"]),
+        ({"hw_usb_model": "none", "hw_input_bus": "usb"}, "devices/controller[@type='usb']/@model", [None]),
         ({"hw_qemu_guest_agent": "maybe"}, "devices/channel", []),
         ({"architecture": "i386"}, "os/type/@arch", ["i686"]),
         ({"hw_vif_model": "VirtualVmxnet3"}, "devices/interface/model/@type", ["vmxnet3"]),
