@@ -28,6 +28,7 @@ def volume(device="/dev/vdb", kind="rbd", *, bus=None, device_type=None, boot=No
     ceph |= {"auth_username": "cinder", "secret_type": "ceph", "secret_uuid": SECRET}
     data = (ceph if kind == "rbd" else {"device_path": "/dev/sdz"}) | data
     connection = {"driver_volume_type": kind, "data": data, "multiattach": multiattach}
+    connection["encryption"] = {"provider": "luks", "encryption_key_id": SECRET}
     return {"device": device, "bus": bus, "device_type": device_type, "boot": boot, "connection": connection}
 
 
@@ -119,6 +120,7 @@ CASES = {
     },
     "read-only multiattach volume": {"volumes": [volume(multiattach=True, access_mode="ro")]},
     "cd-rom volume": {"volumes": [volume("/dev/hdb", bus="ide", device_type="cdrom")]},
+    "luks volume": {"volumes": [volume(encrypted=True)]},
     "lun": {
         "image": {"hw_scsi_model": "virtio-scsi"},
         "volumes": [volume("/dev/sdb", "iscsi", bus="scsi", device_type="lun")],

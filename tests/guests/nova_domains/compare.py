@@ -19,11 +19,12 @@ from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
+from kilonova.virt.libvirt.guest import tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.virt.libvirt.storage import disk_backends, os_brick_volumes, volumes
+from kilonova.virt.libvirt.storage import disk_backends, os_brick_volumes, volume_encryption, volumes
 from kilonova.virt.libvirt.storage.ceph import cluster
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.guests.nova_domains import cases
@@ -44,7 +45,8 @@ def build_ours(name):
     )
     spec = _build_spec(case, RECORDED[name]["cells"])
     drives = [*_list_local_drives(host, spec, case), *(_connect(host, disk) for disk in spec.disks if disk.volume_id)]
-    return build_domain_xml(host, Record.from_spec(spec), drives, name=spec.instance_name, cells=CELLS)
+    with patch.object(tpm_encryption, "get_secret_uuid", return_value=cases.SECRET):
+        return build_domain_xml(host, Record.from_spec(spec), drives, name=spec.instance_name, cells=CELLS)
 
 
 def _build_spec(case, cells):
@@ -114,6 +116,7 @@ def _connect(host, disk):
             lambda *_: nullcontext(Mock(connect_volume=lambda data: {"path": data["device_path"]})),
         ),
         patch.object(os_brick_volumes, "_get_reference", MagicMock()),
+        patch.object(volume_encryption, "define_secret", return_value=cases.SECRET),
     ):
         return volumes.connect(host, cases.SERVER, disk)
 

@@ -15,9 +15,9 @@ ON_THE_HOST = {
         r". /metadata/instance/image/properties/\S+\]=(True|true|yes)",
     ),
     "no disk uses Nova's I/O thread": (ALL, r"- /(iothreads|cputune/iothreadpin)\b.*"),
-    "libvirt takes the credentials in either place": (
+    "libvirt takes credentials and keys in either place": (
         ALL,
-        r"(- /devices/disk\S+\]|\+ /devices/disk\S+/source)/auth/.*",
+        r"(- /devices/disk\S+\]|\+ /devices/disk\S+/source)/(auth|encryption)/.*",
     ),
     "a host without the CPU model refuses the guest": ("cpu model", r". /cpu/model/@fallback=.*"),
     "the console log survives a start": (ALL, r". /devices/(serial|console)/log/@append=.*"),
@@ -45,12 +45,14 @@ IN_THE_GUEST = {
     "SCSI units": ("scsi disks|lun", r". /devices/disk\S+/address/@unit=\d"),
     "SPICE": (
         "spice",
-        r". /devices/(channel\[com.redhat.spice.0\]|input\[tablet usb\]|controller\[(usb|virtio-serial) 0\]|.*/address)/.*",
+        r". /devices/(channel\[com.redhat.spice.0\]|input\[tablet usb\]"
+        r"|controller\[(usb|virtio-serial) 0\]|.*/address)/.*",
     ),
     "vhost-user": ("vhost-user", r"\+ /devices/interface\S+/mtu/@size=1442"),
     "Without KVM": (
         "emulated",
-        r". /(cpu/(?!topology)|clock/timer\[hpet|features/tcg|devices/(\S+/(driver/@cache|rom)|input\[tablet|controller\[usb)).*",
+        r". /(cpu/(?!topology)|clock/timer\[hpet|features/tcg"
+        r"|devices/(\S+/(driver/@cache|rom)|input\[tablet|controller\[usb)).*",
     ),
 }
 """Each key names a row of docs/compatibility/guest-hardware.md."""

@@ -107,6 +107,8 @@ def generate(case):
     hypervisor._host.get_connection = lambda: fake.Connection("qemu:///system", host_info=machine)
     if wanted := hardware.numa_get_constraints(instance.flavor, instance.image_meta):
         instance.numa_topology = hardware.numa_fit_instance_to_host(hypervisor._get_host_numa_topology(), wanted, {})
+    encrypted = {row["id"] for row in case["volumes"] if row["connection"]["data"].get("encrypted")}
+    hypervisor._host.find_secret = lambda _, volume: volume in encrypted and mock.Mock(UUIDString=lambda: cases.SECRET)
     devices = build_block_devices(case)
     disks = blockinfo.get_disk_info(CONF.libvirt.virt_type, instance, instance.image_meta, devices)
     vifs = model.NetworkInfo(map(build_vif, case["ports"]))
