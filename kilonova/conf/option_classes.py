@@ -128,7 +128,7 @@ HARMLESS: Final[Mapping[str, str]] = {
         libvirt: images_volume_group sparse_logical_volumes volume_clear volume_clear_size
             cpu_power_management_strategy cpu_power_governor_*
         workarounds: qemu_monitor_announce_self_*
-        mdev_* vgpu_* neutron_physnet_*: *
+        neutron_physnet_*: *
         oslo_middleware_tracing: insecure otlp_* sampling_rate service_name
         profiler: connection_string hmac_keys trace_* es_* socket_timeout sentinel_service_name filter_error_trace""",
     "it is for a driver that Kilonova does not have": """

@@ -13,7 +13,7 @@ from typing import Any, Final, Literal
 
 from oslo_config import cfg
 
-from kilonova.conf import unsupported_options
+from kilonova.conf import devices, unsupported_options
 from kilonova.conf.applications import DECLARED
 from kilonova.conf.config_files import Assignment, escape, format_key, locate, read_assignments, read_value
 from kilonova.conf.errors import ConfigError
@@ -149,6 +149,10 @@ class _Reviewer:
             return self._judge_declared(key)
         if key in unsupported_options.KEYS:
             return "harmless", "Kilonova does what this value asks for"
+        if (mdev_type := devices.find_type(key)) is not None:
+            if mdev_type in (name.lower() for name in self._values.devices.enabled_mdev_types):
+                return "applied", ""
+            return "harmless", "its type is not in [devices] enabled_mdev_types"
         if reason := find_entry(HARMLESS, key):
             return "harmless", reason
         if library := self._find_library(key):

@@ -6,17 +6,16 @@ A name is in `domain_xml.properties` if it becomes domain XML, and else in one o
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.core.image_properties import is_true
+from kilonova.core.pci import mdev, ports
 from kilonova.virt.driver import GuestAborted
+from kilonova.virt.libvirt.domain_xml.host_devices import get_encryption_model
 from kilonova.virt.libvirt.domain_xml.properties import read_setting
-
-_VGPU: Final = re.compile(r"resources[^:]*:VGPU")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,31 +52,32 @@ def _is_enabled(name: str) -> Callable[[GuestSpec], bool]:
     return lambda spec: is_true(read_setting(spec, f"hw:{name}")) or is_true(read_setting(spec, f"hw_{name}"))
 
 
-def _has_mediated_device(spec: GuestSpec) -> bool:
-    specs = spec.flavor.get("extra_specs") or {}
-    return any(_VGPU.fullmatch(name) and str(amount).strip("0 ") for name, amount in specs.items()) or any(
-        request.get("attach_handle_type") == "MDEV" for request in spec.accelerators
+def _lacks_mediated_device(spec: GuestSpec) -> bool:
+    requested = "VGPU" in mdev.list_requested_classes(spec.flavor.get("extra_specs") or {})
+    return (requested and not spec.mdevs) or any(
+        row.get("attach_handle_type") == "MDEV" and not row.get("attach_handle_uuid") for row in spec.accelerators
     )
 
 
 def _lacks_pci_device(vif: Vif) -> bool:
-    return vif.vnic_type != "normal" and not vif.profile.get("pci_slot")
+    return vif.vnic_type != "normal" and not (vif.vnic_type in ports.VNIC_TYPES and vif.pci_slot)
 
 
 # fmt: off
 ABSENT: Final = (
-    Absent("the scheduling of SR-IOV and other hardware ports", "binding:vnic_type",
-           "a port has a vnic_type other than normal, and no pci_slot in its binding profile",
+    Absent("hardware ports other than SR-IOV and vDPA functions", "binding:vnic_type",
+           "a port's vnic_type is none of normal, direct, direct-physical, macvtap and vdpa, or it has no function",
            lambda spec: any(map(_lacks_pci_device, spec.vifs))),
-    Absent("encrypted memory", "hw:mem_encryption hw_mem_encryption hw:mem_encryption_model hw_mem_encryption_model",
-           "hw:mem_encryption or hw_mem_encryption is true", _is_enabled("mem_encryption")),
+    Absent("Intel TDX", "", "the model of memory encryption is intel-tdx",
+           lambda spec: get_encryption_model(spec) == "intel-tdx"),
     Absent("encrypted local disks",
            "hw:ephemeral_encryption hw_ephemeral_encryption hw:ephemeral_encryption_format "
            "hw_ephemeral_encryption_format hw_ephemeral_encryption_secret_uuid",
            "hw:ephemeral_encryption or hw_ephemeral_encryption is true", _is_enabled("ephemeral_encryption")),
     Absent("persistent memory", "hw:pmem", "hw:pmem is set", lambda spec: read_setting(spec, "hw:pmem")),
-    Absent("mediated devices", "resources:VGPU", "the flavor requests a VGPU, or Cyborg binds a mediated device",
-           _has_mediated_device),
+    Absent("mediated devices of other providers", "resources:VGPU",
+           "a VGPU is not from [devices] enabled_mdev_types, or Cyborg binds a mediated device without a UUID",
+           _lacks_mediated_device),
     Absent("containers and paravirtualized guests", "hw_vm_mode", "hw_vm_mode is not hvm",
            lambda spec: read_setting(spec, "hw_vm_mode") not in (None, "hvm")),
 )
@@ -100,7 +100,9 @@ OTHER_EFFECTS: Final = (
     Entry("hw:numa_nodes hw_numa_nodes hw:numa_cpus.N hw_numa_cpus.N hw:numa_mem.N hw_numa_mem.N", "NUMA cells."),
     Entry("hw:mem_page_size hw_mem_page_size", "Huge pages."),
     Entry("pci_passthrough:alias hw:pci_numa_affinity_policy hw_pci_numa_affinity_policy", "PCI passthrough."),
-    Entry("accel:device_profile", "PCI devices from Cyborg."),
+    Entry("accel:device_profile", "PCI devices and mediated devices from Cyborg."),
+    Entry("hw:mem_encryption hw_mem_encryption hw:mem_encryption_model hw_mem_encryption_model",
+          "`launchSecurity` for AMD SEV, SEV-ES or SEV-SNP; the first two also lock the memory."),
     Entry("trusted_image_certificates img_signature img_signature_hash_method img_signature_key_type "
           "img_signature_certificate_uuid", "Image [verification](../admin/encryption.md#image-signatures)."),
     Entry("hw:tpm_secret_security", "Who has the [key of the TPM](../admin/encryption.md#emulated-tpms)."),

@@ -7,12 +7,11 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from kilonova.bus.guest import Disk, GuestSpec, Share, Vif
-from kilonova.virt.driver import GuestAborted, Keep
+from kilonova.bus.guest import Disk, GuestSpec, Share
+from kilonova.virt.driver import Keep
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domain_metadata
 from kilonova.virt.libvirt.guest.domain_metadata import Record
-from kilonova.virt.libvirt.network import sr_iov
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 
@@ -46,23 +45,3 @@ def test_a_removal_keeps_the_disks_that_it_is_told_to(tmp_path: Path, keep: Keep
     directory.delete(keep)
     assert sorted(path.name for path in directory.list_files()) == left.split()
     assert directory.path.exists() == bool(left)
-
-
-def test_an_sr_iov_port_is_the_function_that_its_profile_names() -> None:
-    def port(slot: str) -> Vif:
-        return Vif(
-            "p",
-            "fa:16:3e:00:00:01",
-            vnic_type="direct",
-            vif_type="hw_veb",
-            details={"vlan": "7"},
-            profile={"pci_slot": slot},
-        )
-
-    domain, ports = ET.Element("domain"), [port("0000:81:0a.1"), port("0000:81:0a.2")]
-    devices = [sr_iov.build_device(one) for one in ports]
-    ET.SubElement(domain, "devices").extend(devices)
-    assert [sr_iov.find(domain, one) for one in ports] == devices
-    assert devices[0].find("vlan/tag[@id='7']") is not None
-    with pytest.raises(GuestAborted):
-        sr_iov.build_device(port(""))

@@ -24,7 +24,7 @@ _SMALL_PAGE_KB: Final = 4
 def build_interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
     """Build the device element of a port, which `interfaces.plug` connects. Raises GuestAborted and GuestFailed."""
     if bindings.is_pci_function(vif):
-        return sr_iov.build_device(vif)
+        return sr_iov.build_element(host, spec, vif, count_queues(host, spec))
     model, count = properties.VIF_MODEL.get_value(spec), count_queues(host, spec)
     interface = _build_vhost_user(host, spec, vif) if bindings.is_vhost_user(vif) else _build_tap(host, spec, vif)
     put(interface, "mac/@address", vif.mac or None)

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import re
-from typing import Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.consoles import ConsoleKind
 from kilonova.bus.guest import GuestSpec
 from kilonova.virt.driver import GuestAborted, GuestFailed
-from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml import host_devices, properties
 from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.guest import tpm_encryption
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-
-_PCI_PARTS: Final = ("domain", "bus", "slot", "function")
 
 
 def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, serial_port: int | None) -> None:
@@ -28,7 +24,7 @@ def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, seria
     _add_virtio_services(domain, host, spec)
     _add_tpm(domain, host, spec)
     _add_iommu(domain, host, spec)
-    _add_pci_devices(domain, spec)
+    host_devices.add_host_devices(domain, spec)
 
 
 def _add_serial_ports(domain: ET.Element, host: Hypervisor, spec: GuestSpec, port: int | None) -> None:
@@ -139,13 +135,3 @@ def _add_iommu(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
         if spec.strict:
             driver.attrib |= {"iotlb": "on", "aw_bits": "48"} | ({} if host.settings.emulated else {"eim": "on"})
         add(domain, "features/ioapic", driver="qemu")
-
-
-def _add_pci_devices(domain: ET.Element, spec: GuestSpec) -> None:
-    handles = (
-        request["attach_handle_info"] for request in spec.accelerators if request.get("attach_handle_type") == "PCI"
-    )
-    for address in (*spec.pci_devices, *map("{domain}:{bus}:{device}.{function}".format_map, handles)):
-        parts = {name: f"0x{part}" for name, part in zip(_PCI_PARTS, re.split("[:.]", address), strict=True)}
-        managed = "no" if address in spec.unmanaged_pci_devices else "yes"
-        add(add(domain, "devices/hostdev", mode="subsystem", type="pci", managed=managed), "source/address", **parts)

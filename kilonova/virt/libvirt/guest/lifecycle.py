@@ -25,7 +25,7 @@ from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
 from kilonova.virt.libvirt.guest import consoles, domains, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
-from kilonova.virt.libvirt.host import resources
+from kilonova.virt.libvirt.host import mediated_devices, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import dirty_tracking, tpm
@@ -166,6 +166,7 @@ def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
     """Plug the ports and connect the volumes of an incoming guest, and return the volumes' drives."""
     for vif in spec.vifs:
         interfaces.plug(host, spec, vif)
+    mediated_devices.ensure(host, spec)
     return _connect_volumes(host, spec)
 
 
@@ -180,6 +181,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
             for vif in spec.vifs:
                 interfaces.plug(host, spec, vif)
             tpm.restore(host, spec.uuid)
+            mediated_devices.ensure(host, spec)
             consoles.create_log(host, spec.uuid)
             with tpm_encryption.unlocked(host, spec):
                 domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)

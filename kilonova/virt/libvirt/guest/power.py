@@ -12,7 +12,7 @@ from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotRunning, GuestState, GuestUnharmed, PowerTarget
 from kilonova.virt.guest_specs import get_shutdown_timeout
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.guest import domains, lifecycle, passthrough
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage import volumes
@@ -78,6 +78,7 @@ def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
         domain.resume()
     elif now == libvirt.VIR_DOMAIN_PMSUSPENDED:
         domain.pMWakeup()
+    passthrough.restore(host, domain)
     return states.RUNNING
 
 
@@ -97,10 +98,15 @@ def _pause(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
     return states.POWER_PAUSED
 
 
-def _suspend(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
+def _suspend(host: Hypervisor, domain: Domain, _timeout: int) -> int:
     if domain.isActive():
-        with errors.translate(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
-            domain.managedSave()
+        try:
+            passthrough.detach_all(domain)
+            with errors.translate(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
+                domain.managedSave()
+        except GuestUnharmed:
+            passthrough.restore(host, domain)
+            raise
     return states.POWER_SUSPENDED
 
 

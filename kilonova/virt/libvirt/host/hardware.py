@@ -1,16 +1,12 @@
-"""Reads a host's CPU and NUMA nodes from libvirt's capabilities, and its PCI devices from sysfs."""
+"""Reads a host's CPU, NUMA nodes and memory encryption from libvirt's capabilities."""
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.core.numa import cpus
-from kilonova.core.pci.addresses import is_address
-from kilonova.core.pci.devices import DeviceType, PciDevice
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.host import sysfs
 
@@ -68,22 +64,3 @@ def count_encrypted_guests(domain_capabilities: ET.Element, qemu_version: int) -
     elif sysfs.is_kvm_amd_enabled("sev_es") and qemu_version >= _QEMU_WITH_SEV_ES:
         counts["amd-sev-es"] = shared
     return {model: count for model, count in counts.items() if count}
-
-
-def list_pci_devices(directory: Path = Path("/sys/bus/pci/devices")) -> tuple[PciDevice, ...]:
-    """List all PCI devices from sysfs, sorted by address."""
-    devices = []
-    for path in sorted(directory.glob("*")):
-        with suppress(FileNotFoundError):  # virtual functions come and go
-            if is_address(path.name):
-                devices.append(_read_pci_device(path))
-    return tuple(devices)
-
-
-def _read_pci_device(path: Path) -> PciDevice:
-    vendor, product = ((path / name).read_text().strip().removeprefix("0x") for name in ("vendor", "device"))
-    node = int((path / "numa_node").read_text()) if (path / "numa_node").exists() else -1
-    parent = (path / "physfn").resolve().name if (path / "physfn").exists() else None
-    kind: DeviceType = "type-VF" if parent else "type-PF" if (path / "sriov_totalvfs").exists() else "type-PCI"
-    devname = min((interface.name for interface in path.glob("net/*")), default=None)
-    return PciDevice(path.name, vendor, product, kind, node if node >= 0 else None, parent, devname)

@@ -23,7 +23,7 @@ from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
 from kilonova.virt.libvirt.guest import keys
-from kilonova.virt.libvirt.host import compute_id, hardware, traits
+from kilonova.virt.libvirt.host import compute_id, hardware, sysfs, traits
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage.ceph import capacity
@@ -41,6 +41,7 @@ class _Machine:
     cells: tuple[CellFacts, ...]
     capabilities: frozenset[str]
     traits: Mapping[str, bool]
+    encrypted_guests: Mapping[str, int]
 
 
 def get_identity(host: Hypervisor) -> HostIdentity:
@@ -79,7 +80,9 @@ def get_state(host: Hypervisor) -> HostState:
         free_disk_gb=min(free // _GIB, local_gb),
         traits=machine.traits,
         cells=machine.cells,
-        devices=hardware.list_pci_devices(),
+        devices=sysfs.list_pci_devices(),
+        mdevs=sysfs.list_mdev_capacities(),
+        encrypted_guests=machine.encrypted_guests,
         overhead_mb=get_overhead_mb(host) * (_count_guests(host) + 1) if host.settings.emulated else 0,
         guest_overhead_mb=get_overhead_mb(host),
     )
@@ -117,6 +120,7 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
         cells=tuple(hardware.scale_cell(cell, memory_mb / total_mb) for cell in hardware.parse_cells(host_caps)),
         capabilities=traits.get_compute_traits(host.settings, domain_caps, connection.getVersion()),
         traits=keys.get_traits(host) | traits.get_cpu_traits(_get_guest_cpu_flags(host, domain_caps)),
+        encrypted_guests=hardware.count_encrypted_guests(domain_caps, connection.getVersion()),
     )
 
 

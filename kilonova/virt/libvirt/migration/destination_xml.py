@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from kilonova.virt.libvirt.guest import passthrough
 from kilonova.virt.libvirt.guest.domains import get_volume_id
 from kilonova.virt.live_migration import CannotMigrate
 
@@ -61,6 +62,7 @@ def rewrite(running: str, offered: str, directory: str, new_directory: str) -> s
     for disk in domain.iterfind("devices/disk"):
         _remove(disk, "backingStore")  # the destination reads the names of its own files from their headers
     _move_paths(domain, f"{directory}/", f"{new_directory}/")
+    passthrough.use_destination_mdevs(domain, offer)
     _replace_children(domain, offer, _HOST_SPECIFIC_TAGS)
     for kind in _DEVICES:
         theirs = {kind.get_key(device): device for device in kind.find_all(offer)}

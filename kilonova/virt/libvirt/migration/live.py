@@ -20,7 +20,7 @@ from kilonova.disk_images import files, qemu_img
 from kilonova.virt.driver import GuestNotFound, GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import to_text
-from kilonova.virt.libvirt.guest import consoles, domains, lifecycle, tpm_encryption
+from kilonova.virt.libvirt.guest import consoles, domains, lifecycle, passthrough, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -138,6 +138,7 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
             domain.resume()
         _take_disks(host, server)
         _log_downtime(host, domain)
+        passthrough.restore(host, domain)
         with suppress(OSError):  # a full disk must not fail a guest that runs
             write_state(host, server, IncomingState(migration, landed=True))
     return domains.get_state(domain)
@@ -177,9 +178,7 @@ def _get_migratable_domain(host: Hypervisor, server: str) -> Domain:
     if not domain.isActive():
         raise CannotMigrate(reason="the guest is not running")
     tpm_encryption.check_migratable(host, domains.read_record(domain).spec)
-    xml = domains.read_xml(domain)
-    if xml.findall("devices/hostdev") or xml.findall("devices/interface[@type='hostdev']"):
-        raise CannotMigrate(reason="the guest has PCI devices of its host")
+    passthrough.check_migratable(domain)
     return domain
 
 

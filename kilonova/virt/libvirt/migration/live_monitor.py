@@ -22,7 +22,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import domains, passthrough
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -173,6 +173,8 @@ class _MigrationPoll:
         if certain and self.note.ran and state == libvirt.VIR_DOMAIN_PAUSED:
             with errors.translate(self.domain.UUIDString()):
                 self.domain.resume()
+        if certain:
+            passthrough.restore(self.host, self.domain)
         _calls.pop((self.host, self.plan.migration), None)
         get_state_path(self.host, self.domain.UUIDString()).unlink(missing_ok=True)
         if not certain:  # the errors below would tell the conductor that the guest has stayed

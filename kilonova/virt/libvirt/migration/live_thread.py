@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.core.concurrency import threads
 from kilonova.virt.libvirt.domain_xml.elements import put, to_text
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import domains, passthrough
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import destination_xml, dirty_tracking
@@ -49,6 +49,8 @@ def start(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) ->
 
     def send() -> None:
         try:
+            if not resume:
+                passthrough.detach_ports(domain)
             if not resume and not dirty_tracking.is_reliable(host, domains.read_xml(domain)):
                 domain.suspend()
             domain.migrateToURI3(to.uri, build_parameters(host, domain, to), _build_flags(host.settings, to) | resume)

@@ -26,6 +26,7 @@ _OVS: Final = ("ovs-vsctl", "--timeout=60")
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     """Create the port's tap, if it has one, and connect the port to its bridge. Idempotent. Raises GuestFailed."""
     _check_binding(host, vif)
+    sr_iov.plug(host, vif)
     tap, multi_queue = host.get_tap_name(vif.id), count_queues(host, spec) > 1
     port = PluggedPort.from_vif(host, spec.uuid, vif) if bindings.joins_open_vswitch(vif) else None
     link = _list_links(host).get(tap)
@@ -54,6 +55,7 @@ def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Co
 
     known: the guest's ports according to its domain metadata. A port that now belongs to another guest stays.
     """
+    sr_iov.unplug(host, known, keep)
     taps = {host.get_tap_name(vif.id): (server, str(vif.vif_type)) for vif in known if bindings.has_tap(vif)}
     taps |= {tap: (port.server, "ovs") for tap, port in os_vif_ports.list_records(host).items()} | list_taps(host)
     retained = {host.get_tap_name(vif.id) for vif in keep}

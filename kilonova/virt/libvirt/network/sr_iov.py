@@ -21,11 +21,6 @@ VIF_TYPES: Final = ("hw_veb", "hostdev_physical")
 _BY_ALIAS: Final = ("macvtap", "vdpa")  # their elements name a device file or an interface, and no address
 
 
-def build_device(vif: Vif) -> ET.Element:
-    """Build the device element of a direct port."""
-    return build_element(None, None, vif)  # type: ignore[arg-type]
-
-
 def build_element(host: Hypervisor, spec: GuestSpec, vif: Vif, queues: int = 1) -> ET.Element:
     """Build the device element of a port. libvirt sets a virtual function's MAC address and VLAN.
 

@@ -20,6 +20,7 @@ _COMMAND_SECONDS: Final = 120
 _LINK_COMMANDS: Final = re.compile(
     r"""tuntap\0add\0tap[-\w]{1,11}\0mode\0tap(\0multi_queue)?
     | link\0set\0tap[-\w]{1,11}\0(up | master\0[-\w.]{1,15} | alias\0kilonova\ [^\0]+(\0mtu\0\d+)?)
+    | link\0set\0\w[-\w.]{0,14}\0vf\0\d{1,4}\0trust\0(on|off)
     | link\0delete\0(tap|qvb)[-\w]{1,11}""",
     re.VERBOSE | re.ASCII,
 )
@@ -40,7 +41,7 @@ class Scope:
 
 
 def run(scope: Scope, argv: Sequence[str]) -> tuple[int, str, str]:
-    """Change a tap, or mount or unmount a network file system. Return the exit code, the output and the errors."""
+    """Change a tap or a virtual function's trust, or (un)mount a file system. Return exit code, output and errors."""
     if argv[0] == "ip":
         allowed = bool(_LINK_COMMANDS.fullmatch("\0".join(argv[1:])))
     else:

@@ -66,6 +66,8 @@ EXAMPLES: dict[str, tuple[str | Words, Words]] = {
     "cpu_max_threads": ("1", {"hw:cpu_threads": "2"}),
     "maxphysaddr_bits": ("40", {"hw:maxphysaddr_mode": "emulate"}),
     "machine_type": ("q35", {}),
+    "mem_encryption": ("true", UEFI | {"hw_machine_type": "q35"}),
+    "mem_encryption_model": ("amd-sev-es", UEFI | {"hw_machine_type": "q35", "hw:mem_encryption": "true"}),
     "firmware_stateless": ("true", UEFI),
     "video_ram": ("8", {"hw_video:ram_max_mb": "8"}),
     "tpm_model": ("tpm-crb", {"hw:tpm_version": "2.0"}),
@@ -191,8 +193,7 @@ def test_ignored_settings_change_nothing(monkeypatch: pytest.MonkeyPatch) -> Non
 REFUSED = [
     ("SR-IOV", guest({}, vifs=(Vif("port", vnic_type="direct", vif_type="ovs"),))),
     ("SR-IOV", guest({}, vifs=(Vif("port", vnic_type="accelerator-direct"),))),
-    ("encrypted memory", guest({"hw:mem_encryption": "True"})),
-    ("encrypted memory", guest({"hw_mem_encryption": "yes"})),
+    ("Intel TDX", guest({"hw_mem_encryption": "yes", "hw:mem_encryption_model": "intel-tdx"})),
     ("encrypted local disks", guest({"hw:ephemeral_encryption": "true"})),
     ("encrypted local disks", guest({"hw_ephemeral_encryption": "true"})),
     ("persistent memory", guest({"hw:pmem": "SMALL"})),
