@@ -260,6 +260,7 @@ def walk():
 each_scenario = pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
 
 
+@pytest.mark.full
 @each_scenario
 def test_ports_and_guests_agree_after_each_action(walk, scenario):
     told = walk.plain(scenario)

@@ -11,7 +11,8 @@ OPTIONS = {"libvirt.swtpm_enabled": True, "libvirt.rbd_user": "cinder", "libvirt
 HOST = {"instances_path": INSTANCES, "compute.cpu_dedicated_set": "2-7,10-15", "compute.cpu_shared_set": "0-1,8-9"}
 ID = 0xC0FFEE
 OPTIONS["libvirt.num_pcie_ports"] = 16
-FUNCTION = "0000:81:00.2"
+FUNCTION, INTERFACE, VDPA = "0000:81:00.2", "enp129s0v0", "/dev/vhost-vdpa-0"
+MDEV = "3d3d3d3d-0000-4000-8000-000000000001"
 
 
 def port(vif_type="ovs", vnic_type="normal", profile=None, **details):
@@ -35,7 +36,7 @@ def volume(device="/dev/vdb", kind="rbd", *, bus=None, device_type=None, boot=No
 def complete(case):
     """Return the case with defaults, and with ids for its ports and volumes."""
     sizes = {"vcpus": 2, "ephemeral": 0, "swap": 0, "config_drive": False}
-    case = sizes | {"specs": {}, "image": {}, "ports": [port()], "volumes": []} | case
+    case = sizes | {"specs": {}, "image": {}, "ports": [port()], "volumes": [], "mdevs": []} | case
     ids = [f"{number}" * 8 + "-0000-4000-8000-000000000000" for number in range(1, 10)]
     return case | {
         "options": OPTIONS | case.get("options", {}),
@@ -145,4 +146,7 @@ CASES = {
     "virtual function": {"ports": [function("hw_veb", "direct", vlan="100")]},
     "physical function": {"ports": [function("hostdev_physical", "direct-physical")]},
     "representor": {"ports": [function("ovs", "direct")]},
+    "macvtap": {"ports": [function("hw_veb", "macvtap", vlan="100")], "image": {"hw_vif_multiqueue_enabled": "true"}},
+    "vdpa": {"ports": [function("ovs", "vdpa")], "options": {"libvirt.rx_queue_size": 512}},
+    "vgpu": {"specs": {"resources:VGPU": "1"}, "mdevs": [MDEV]},
 }

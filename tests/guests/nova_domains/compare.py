@@ -17,10 +17,12 @@ from kilonova.conf.load import load
 from kilonova.core.numa import cpus
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.serialization import dump_guest
+from kilonova.core.pci.mdev import MediatedDevice
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
 from kilonova.virt.libvirt.guest import tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
+from kilonova.virt.libvirt.host import sysfs
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
@@ -45,7 +47,10 @@ def build_ours(name):
     )
     spec = _build_spec(case, RECORDED[name]["cells"])
     drives = [*_list_local_drives(host, spec, case), *(_connect(host, disk) for disk in spec.disks if disk.volume_id)]
-    with patch.object(tpm_encryption, "get_secret_uuid", return_value=cases.SECRET):
+    with (
+        patch.object(tpm_encryption, "get_secret_uuid", return_value=cases.SECRET),
+        patch.multiple(sysfs, find_interface=lambda _: cases.INTERFACE, find_vdpa_device=lambda _: cases.VDPA),
+    ):
         return build_domain_xml(host, Record.from_spec(spec), drives, name=spec.instance_name, cells=CELLS)
 
 
@@ -73,6 +78,7 @@ def _build_spec(case, cells):
         numa_topology=_fit(case, cells),
         instance_name=f"instance-{cases.ID:08x}",
         strict=True,
+        mdevs=tuple(MediatedDevice(uuid, cases.FUNCTION, "nvidia-222") for uuid in case["mdevs"]),
     )
 
 

@@ -22,6 +22,7 @@ ON_THE_HOST = {
     "a host without the CPU model refuses the guest": ("cpu model", r". /cpu/model/@fallback=.*"),
     "the console log survives a start": (ALL, r". /devices/(serial|console)/log/@append=.*"),
     "volumes are found by their serial numbers": (ALL, r"- /devices/disk\S+/alias/@name=ua-.*"),
+    "ports without a tap are found by their aliases": ("macvtap|vdpa", r"\+ /devices/interface\S+/alias/@name=ua-.*"),
     "the agent creates the tap": (ALL, r"\+ /devices/interface\S+/target/@managed=no"),
     "the agent adds the tap to the bridge": ("hybrid port", r". /devices/interface\S+/(@type=|source/@bridge=).*"),
     "libvirt chooses the same back end": ("emulated|multiqueue", r"- /devices/interface\S+/driver/@name=.*"),

@@ -113,7 +113,7 @@ def generate(case):
     disks = blockinfo.get_disk_info(CONF.libvirt.virt_type, instance, instance.image_meta, devices)
     vifs = model.NetworkInfo(map(build_vif, case["ports"]))
     xml = hypervisor._get_guest_xml(
-        context.get_admin_context(), instance, vifs, disks, instance.image_meta, None, devices
+        context.get_admin_context(), instance, vifs, disks, instance.image_meta, None, devices, case["mdevs"]
     )
     cells = [
         {"host": cell.id, "shared": sorted(cell.cpuset), "pinning": cell.cpu_pinning or {}, "page": cell.pagesize}
@@ -133,6 +133,8 @@ def main():
     with (
         fake.LibvirtFixture(),
         mock.patch.object(driver.LibvirtDriver, "_connect_volume"),
+        mock.patch("nova.pci.utils.get_ifname_by_pci_address", return_value=cases.INTERFACE),
+        mock.patch("nova.virt.libvirt.host.Host.get_vdpa_device_path", return_value=cases.VDPA),
         mock.patch.object(driver.LibvirtDriver, "disk_cachemode", "none"),
         mock.patch(
             "nova.virt.libvirt.imagebackend.Image.resolve_driver_format",

@@ -29,9 +29,8 @@ def ensure(host: Hypervisor, spec: GuestSpec) -> None:
 
 def _create(host: Hypervisor, device: MediatedDevice) -> None:
     connection, node_device = host.connection.get(), None
-    name = f"mdev_{device.uuid.replace('-', '_')}{format_device_name(device.parent).removeprefix('pci')}"
     with errors.ignore(libvirt.VIR_ERR_NO_NODE_DEVICE):  # an interrupted call may have defined it
-        node_device = connection.nodeDeviceLookupByName(name)
+        node_device = connection.nodeDeviceLookupByName(_format_name(device))
     if node_device is None:
         node_device = connection.nodeDeviceDefineXML(build_xml(device), 0)
     node_device.setAutostart(1)
@@ -42,8 +41,13 @@ def _create(host: Hypervisor, device: MediatedDevice) -> None:
 def build_xml(device: MediatedDevice) -> str:
     """Build the XML of a mediated device's node device."""
     element = ET.Element("device")
+    add(element, "name", _format_name(device))
     add(element, "parent", format_device_name(device.parent))
     capability = add(element, "capability", type="mdev")
     add(capability, "type", id=device.type)
     add(capability, "uuid", device.uuid)
     return to_text(element)
+
+
+def _format_name(device: MediatedDevice) -> str:
+    return f"mdev_{device.uuid.replace('-', '_')}{format_device_name(device.parent).removeprefix('pci')}"

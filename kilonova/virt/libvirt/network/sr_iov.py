@@ -18,6 +18,7 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 VIF_TYPES: Final = ("hw_veb", "hostdev_physical")
 
+_OFFLOADED: Final = (("ovs", "direct"), ("ovs", "vdpa"))
 _BY_ALIAS: Final = ("macvtap", "vdpa")  # their elements name a device file or an interface, and no address
 
 
@@ -84,7 +85,12 @@ def _get_alias(vif: Vif) -> str | None:
 
 
 def plug(host: Hypervisor, vif: Vif) -> None:
-    """Let the guest of a trusted port change the MAC address of its function, and receive all traffic."""
+    """Let the guest of a trusted port change the MAC address of its function, and receive all traffic.
+
+    Raises GuestFailed if a port with a claimed function has a binding that would not use it.
+    """
+    if vif.pci_request and vif.vif_type not in VIF_TYPES and (vif.vif_type, vif.vnic_type) not in _OFFLOADED:
+        raise GuestFailed(reason=f"the {vif.vnic_type} port {vif.id} has the unsuitable binding type {vif.vif_type}")
     if _is_trusted(vif):
         _set_trust(host, vif, "on")
 
