@@ -19,7 +19,7 @@ def is_pci_function(vif: Vif) -> bool:
 
 def has_representor(vif: Vif) -> bool:
     """Return whether the port is a virtual function whose representor joins Open vSwitch."""
-    return vif.vif_type == "ovs" and vif.vnic_type in ("direct", "vdpa")
+    return vif.vif_type == "ovs" and vif.vnic_type in ("direct", "vdpa") and bool(vif.pci_slot)
 
 
 def is_vhost_user(vif: Vif) -> bool:
