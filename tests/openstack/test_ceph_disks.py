@@ -51,7 +51,8 @@ def test_all_disks_are_in_ceph_and_moves_copy_none(project):
     def check(host, gib):
         assert (server.host, ceph.get_root_id(server)) == (host, root)
         assert (server.checksum(), server.checksum("/dev/vdb")) == sums
-        assert server.run("blockdev --getsize64 /dev/vda /dev/vdc").split() == [str(gib << 30), str(gib << 24)]
+        sizes = server.run("blockdev --getsize64 /dev/vda; blockdev --getsize64 /dev/vdc").split()
+        assert sizes == [str(gib << 30), str(gib << 24)]
         assert_no_leftovers(project)
 
     first, second = server.host, other_host(server.host)
