@@ -57,11 +57,11 @@ class HostPair:
         self._hosts, self.driver = hosts, LibvirtDriver(hosts)
         self.one, self.two = self.driver.hosts()
 
-    def restart_agent(self) -> None:
-        """Forget all that was in memory."""
+    def restart_agent(self, **options: Any) -> None:
+        """Forget all that was in memory. options: new values of settings."""
         self.driver.close()
         live_monitor._calls.clear()
-        self.driver = LibvirtDriver(map(replace, self._hosts))
+        self.driver = LibvirtDriver(replace(host, settings=replace(host.settings, **options)) for host in self._hosts)
 
     def boot(self, spec: GuestSpec) -> GuestSpec:
         self.driver.start(self.one, spec)

@@ -36,7 +36,7 @@ def volume(device="/dev/vdb", kind="rbd", *, bus=None, device_type=None, boot=No
 def complete(case):
     """Return the case with defaults, and with ids for its ports and volumes."""
     sizes = {"vcpus": 2, "ephemeral": 0, "swap": 0, "config_drive": False}
-    case = sizes | {"specs": {}, "image": {}, "ports": [port()], "volumes": [], "mdevs": []} | case
+    case = sizes | {"specs": {}, "image": {}, "ports": [port()], "volumes": [], "pci": [], "mdevs": []} | case
     ids = [f"{number}" * 8 + "-0000-4000-8000-000000000000" for number in range(1, 10)]
     return case | {
         "options": OPTIONS | case.get("options", {}),
@@ -145,6 +145,9 @@ CASES = {
     },
     "virtual function": {"ports": [function("hw_veb", "direct", vlan="100")]},
     "physical function": {"ports": [function("hostdev_physical", "direct-physical")]},
+    "pci passthrough": {"pci": [FUNCTION]},
+    "sev": {"image": UEFI, "specs": {"hw:mem_encryption": "true"}},
+    "sev-es": {"image": UEFI, "specs": {"hw:mem_encryption": "true", "hw:mem_encryption_model": "amd-sev-es"}},
     "representor": {"ports": [function("ovs", "direct")]},
     "macvtap": {"ports": [function("hw_veb", "macvtap", vlan="100")], "image": {"hw_vif_multiqueue_enabled": "true"}},
     "vdpa": {"ports": [function("ovs", "vdpa")], "options": {"libvirt.rx_queue_size": 512}},

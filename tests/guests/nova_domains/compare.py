@@ -77,6 +77,7 @@ def _build_spec(case, cells):
         disks=tuple(disks),
         numa_topology=_fit(case, cells),
         instance_name=f"instance-{cases.ID:08x}",
+        pci_devices=tuple(case["pci"]),
         strict=True,
         mdevs=tuple(MediatedDevice(uuid, cases.FUNCTION, "nvidia-222") for uuid in case["mdevs"]),
     )
@@ -139,9 +140,12 @@ def expand(connection, xml, flags):
     """Return the XML with the defaults and addresses that libvirt adds. It is defined as emulated, to need no KVM."""
     kind = ET.fromstring(xml).get("type")
     xml = re.sub(r'(<loader) secure="\w+"', r"\1", xml)  # libvirt 9.0 refuses it; the firmware's features say the same
+    before, security, after = [*re.split(r"(<launchSecurity.*</launchSecurity>)", xml), "", ""][:3]
+    xml = before + after  # QEMU has no encrypted memory without KVM
     domain = connection.defineXMLFlags(xml.replace(' type="kvm"', ' type="qemu"', 1), flags)
     try:
-        return domain.XMLDesc().replace("<domain type='qemu'", f"<domain type='{kind}'", 1)
+        expanded = domain.XMLDesc().replace("<domain type='qemu'", f"<domain type='{kind}'", 1)
+        return expanded.replace("</domain>", f"{security}</domain>")
     finally:
         domain.undefineFlags(libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM)
 

@@ -29,6 +29,7 @@ from nova.virt import hardware  # noqa: E402
 from nova.virt.libvirt import blockinfo, driver  # noqa: E402
 
 CONF = nova.conf.CONF
+PASSED_THROUGH = {"dev_type": "type-PCI", "request_id": cases.IMAGE, "extra_info": {}}
 
 
 class Volume(dict):
@@ -53,8 +54,12 @@ def build_instance(case):
         os_type=case["image"].get("os_type"),
         config_drive="True" if case["config_drive"] else "",
         system_metadata={f"image_{name}": value for name, value in stored.items()} | {"vtpm_secret_uuid": cases.SECRET},
-        pci_devices=objects.PciDeviceList(objects=[]),
-        pci_requests=objects.InstancePCIRequests(requests=[]),
+        pci_devices=objects.PciDeviceList(
+            objects=[objects.PciDevice(address=address, **PASSED_THROUGH) for address in case["pci"]]
+        ),
+        pci_requests=objects.InstancePCIRequests(
+            requests=[objects.InstancePCIRequest(request_id=cases.IMAGE, alias_name="a")]
+        ),
         **dict.fromkeys(("vm_mode", "vcpu_model", "numa_topology", "resources", "launched_at", "root_device_name")),
         **dict.fromkeys(("migration_context", "ephemeral_key_uuid", "architecture", "key_data")),
         **sizes,
@@ -132,6 +137,10 @@ def main():
     recorded = {}
     with (
         fake.LibvirtFixture(),
+        mock.patch.multiple("nova.virt.libvirt.host.Host", supports_amd_sev=True, supports_amd_sev_es=True),
+        mock.patch.object(
+            fake.Connection, "_domain_capability_features", fake.Connection._domain_capability_features_with_SEV
+        ),
         mock.patch.object(driver.LibvirtDriver, "_connect_volume"),
         mock.patch("nova.pci.utils.get_ifname_by_pci_address", return_value=cases.INTERFACE),
         mock.patch("nova.virt.libvirt.host.Host.get_vdpa_device_path", return_value=cases.VDPA),
