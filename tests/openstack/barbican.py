@@ -31,6 +31,9 @@ def verbose(more=""):
     """Restart Kilonova with TPMs, with everything in its logs that could show a key, and with `more` options."""
     extra, checkout = ETC / "extra.conf", (ETC.parent / "checkout").resolve()
     before = extra.read_text() if extra.exists() else ""
+    if before == VERBOSE + more:
+        yield
+        return
     try:
         extra.write_text(VERBOSE + more)
         control("restart-kilonova", checkout)
