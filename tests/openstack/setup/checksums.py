@@ -1,4 +1,4 @@
-"""Turns checksum offload off in the metadata namespaces of a host, as Neutron creates them.
+"""Turns checksum offload off in the namespaces of a host, as Neutron creates them.
 
 The userspace datapath of Open vSwitch passes TCP on with unfinished checksums, and guests would drop it.
 """
@@ -22,13 +22,13 @@ def turn_off_in(namespace: Path) -> None:
             return
     with socket.socket() as control:
         for _, name in socket.if_nameindex():
-            if name.startswith("tap"):
+            if name.startswith(("tap", "qr-", "qg-")):
                 fcntl.ioctl(control, SIOCETHTOOL, struct.pack("16sP16x", name.encode(), ctypes.addressof(TURN_OFF)))
 
 
 if __name__ == "__main__":
     while True:
-        for path in Path("/run/netns").glob("ovnmeta-*"):
+        for path in Path("/run/netns").glob("*"):
             with suppress(OSError):  # Neutron has just removed it
                 turn_off_in(path)
         time.sleep(0.5)

@@ -2,14 +2,16 @@
 # The machines, the networks between them, and libvirt, Open vSwitch and SSH on the two hosts.
 #
 #   mgmt    198.51.100.0/24  all machines: APIs, broker, Ceph, migrations
-#   fabric  203.0.113.0/24   the hosts: OVN's tunnels
+#   fabric  203.0.113.0/24   the hosts: Neutron's tunnels
 #   public  172.24.4.0/24    Neutron's external network, whose gateway is the controller
+
+LIBVIRTD=(libvirtd)
 
 up_machine() { # up_machine NAME
     local run=$STATE/machines/$1/run
     runs "$1" && return
     rm -rf "$run"
-    spawn "$1" unshare --net --mount --uts --pid --kill-child --mount-proc bash "$SETUP/machine.sh" "$STATE" "$1"
+    spawn "$1" unshare --net --mount --uts --pid --kill-child --mount-proc bash "$SETUP/machine.sh" "$STATE" "$1" "$ROOT"
     await_process "$1" test -s "$run/machine"
 }
 
@@ -35,7 +37,8 @@ up_networks() {
 up_switch() { # up_switch NUMBER: Open vSwitch with the userspace datapath, which needs no kernel module
     local host=host$1 network
     once "$host-ovs" on "$host" ovsdb-tool create /var/lib/openvswitch/conf.db
-    start "$host-ovsdb" "$host" ovsdb-server /var/lib/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock
+    start "$host-ovsdb" "$host" ovsdb-server /var/lib/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock \
+        --remote=ptcp:6640:127.0.0.1
     await_process "$host-ovsdb" on "$host" ovs-vsctl --no-wait init
     start "$host-vswitchd" "$host" ovs-vswitchd --pidfile
     for network in fabric public; do
@@ -46,6 +49,10 @@ up_switch() { # up_switch NUMBER: Open vSwitch with the userspace datapath, whic
     # Tunnels of this datapath leave through a bridge that has the address of their end.
     on "$host" ip address replace "203.0.113.$1/24" dev br-fabric
     on "$host" ip link set br-fabric up
+}
+
+up_network_agents() { # up_network_agents NUMBER
+    local host=host$1
     on "$host" ovs-vsctl set Open_vSwitch . \
         external_ids:{"system-id=00000000-0000-4000-8000-00000000000$1","hostname=$host"} \
         external_ids:ovn-{"remote=tcp:$CONTROLLER:6642",remote-probe-interval=0,bridge-mappings=public:br-public} \
@@ -53,6 +60,7 @@ up_switch() { # up_switch NUMBER: Open vSwitch with the userspace datapath, whic
     # One gateway: two would watch each other with BFD, and fail over whenever the processors are busy.
     [ "$1" != 1 ] || on "$host" ovs-vsctl set Open_vSwitch . external_ids:ovn-cms-options=enable-chassis-as-gw
     start "$host-ovn" "$host" ovn-controller --pidfile unix:/run/openvswitch/db.sock
+    start "$host-metadata" "$host" neutron-ovn-agent --config-file "$ETC/ovn-agent.conf"
 }
 
 define_ceph_secret() { # define_ceph_secret HOST
@@ -62,15 +70,18 @@ define_ceph_secret() { # define_ceph_secret HOST
         on "$1" virsh secret-set-value "$FSID" --file "$ETC/$1-secret"
 }
 
+secure_libvirt() { :; } # see kolla.sh
+
 up_libvirt() { # up_libvirt NUMBER
     local host=host$1 etc=$STATE/machines/host$1/etc
     render ssh ssh_config >"$etc/ssh/ssh_config"
     render ssh sshd_config >"$etc/ssh/sshd_config"
-    start "$host-sshd" "$host" /usr/sbin/sshd -D -e
     echo "host_uuid = \"${FSID%?}$1\"" >"$etc/libvirt/libvirtd.conf"
     printf '%s\n' 'security_driver = "none"' 'namespaces = []' >"$etc/libvirt/qemu.conf"
+    secure_libvirt "$host"
+    start "$host-sshd" "$host" /usr/sbin/sshd -D -e
     start "$host-virtlogd" "$host" virtlogd
-    start "$host-libvirtd" "$host" libvirtd
+    start "$host-libvirtd" "$host" "${LIBVIRTD[@]}"
     await_process "$host-libvirtd" on "$host" virsh uri
     await test -e "$STATE/done/ceph-cinder-key"
     once "$host-secret" define_ceph_secret "$host"
@@ -79,9 +90,8 @@ up_libvirt() { # up_libvirt NUMBER
 up_host() { # up_host NUMBER
     local host=host$1
     up_switch "$1"
-    up_libvirt "$1"
+    together "up_network_agents $1" "up_libvirt $1"
     start "$host-checksums" "$host" python "$SETUP/checksums.py"
-    start "$host-metadata" "$host" neutron-ovn-agent --config-file "$ETC/ovn-agent.conf"
     ready "$host"
 }
 

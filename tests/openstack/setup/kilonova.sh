@@ -2,6 +2,7 @@
 # Kilonova as docs/deploy/distributed.md and libvirt-hosts.md set it up. It runs from the checkout that $STATE/checkout links to.
 
 KILONOVA=(env "PYTHONPATH=$STATE/checkout" "$ROOT/.venv/bin/kilonova")
+AS_AGENT=() # the words that start an agent as its user
 KILONOVA_PROCESSES=(kn-{placement,api,metadata,consoleproxy,conductor,scheduler,agent1,agent2})
 
 example() { # example FILE [HOST'S NUMBER]: prints a file of the manual with this cloud's addresses and passwords
@@ -12,9 +13,12 @@ example() { # example FILE [HOST'S NUMBER]: prints a file of the manual with thi
         "$STATE/checkout/examples/config/$1"
 }
 
+list_extra_options() { cat "$SETUP/conf/kilonova-extra.conf"; }
+prepare_agent() { on "host$1" install -d -m 0710 -g libvirt-qemu /var/lib/kilonova-compute; }
+
 configure_kilonova() { # etc/extra.conf, if somebody has written it, overrides the examples
     local n extra
-    extra=$(cat "$SETUP/conf/kilonova-extra.conf" && cat "$ETC/extra.conf" 2>/dev/null || true)
+    extra=$(list_extra_options && cat "$ETC/extra.conf" 2>/dev/null || true)
     { example kilonova.conf && echo "$extra"; } >"$ETC/kilonova.conf"
     example placement.conf >"$ETC/placement.conf"
     for n in 1 2; do
@@ -41,8 +45,8 @@ up_kilonova() {
     start kn-scheduler controller "${KILONOVA[@]}" scheduler --instance 1 "${config[@]}"
     for n in 1 2; do
         await test -e "$STATE/done/host$n-secret"
-        on host$n install -d -m 0710 -g libvirt-qemu /var/lib/kilonova-compute
-        start kn-agent$n host$n "${KILONOVA[@]}" agent --config-file "$ETC/agent$n.conf"
+        prepare_agent $n
+        start kn-agent$n host$n "${AS_AGENT[@]}" "${KILONOVA[@]}" agent --config-file "$ETC/agent$n.conf"
     done
     for n in "${KILONOVA_PROCESSES[@]}"; do await_ready "$n"; done
     once kilonova-hosts "${KILONOVA[@]}" cell discover_hosts "${config[@]}"

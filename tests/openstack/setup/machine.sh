@@ -1,7 +1,7 @@
 #!/bin/bash
-# machine.sh STATE NAME: process 1 of a machine that is made of namespaces. All that runs on the machine ends with it.
+# machine.sh STATE NAME CHECKOUT: process 1 of a machine that is made of namespaces. All that runs on the machine ends with it.
 set -eu
-state=$1 name=$2
+state=$1 name=$2 checkout=$3
 disk=$state/machines/$name
 
 hostname "$name"
@@ -24,6 +24,26 @@ if [ "$name" = controller ]; then # The hosts are started from here, and inherit
     for file in /dev/kvm /usr/bin/qemu-system-i386; do
         [ ! -e $file ] || mount -n --bind /run/empty $file
     done
+fi
+
+expose() { # expose DIRECTORY...: cover a parent that other users cannot enter, such as /root, with one that has only these
+    local directory parent
+    for directory; do mount -n --rbind -o X-mount.mkdir "$directory" "/run/exposed$directory"; done
+    for directory; do
+        parent=$directory
+        while parent=${parent%/*} && [ -n "$parent" ]; do
+            [ -z "$(find "$parent" -maxdepth 0 ! -perm -o=x 2>/dev/null)" ] || mount -n -t tmpfs -o mode=755 tmpfs "$parent"
+        done
+        [ -e "$directory" ] || mount -n --rbind -o X-mount.mkdir "/run/exposed$directory" "$directory"
+    done
+}
+
+if [[ $name != controller && $(<"$state/variant") = kolla ]]; then # The agent's user exists only here.
+    { grep -v ^kilonova: /etc/passwd && echo 'kilonova:*:42436:42436::/var/lib/kilonova-compute:/bin/sh'; } >/run/passwd
+    { grep -v ^kilonova: /etc/group && echo 'kilonova:*:42436:'; } >/run/group
+    mkdir -m 700 /run/sudoers.d
+    for file in passwd group sudoers.d; do mount -n --bind /run/$file /etc/$file; done
+    expose "$checkout" "$("$checkout/.venv/bin/python" -c 'import sys; print(sys.base_prefix)')"
 fi
 
 # This machine's own interfaces, and no cgroups.

@@ -1,0 +1,72 @@
+# shellcheck shell=bash
+# The variant that resembles a cloud of kolla-ansible. These functions replace those of the same names.
+#
+# Neutron's Open vSwitch agent replaces OVN, with the iptables firewall and hybrid plugging on host1 and the openvswitch
+# firewall on host2. Kilonova's agents run as the user kilonova and reach libvirt over TCP with SASL. Consoles use TLS.
+
+AGENT_HOME=/var/lib/kilonova-compute
+PACKAGES+=(sudo sasl2-bin libsasl2-modules conntrack dnsmasq-base dnsmasq-utils iptables ebtables iputils-arping swtpm swtpm-tools)
+AS_AGENT=(setpriv --reuid kilonova --regid kilonova --init-groups env "HOME=$AGENT_HOME" "PATH=$SYSTEM_PATH")
+LIBVIRTD=(env SASL_CONF_PATH=/etc/libvirt/sasl2 libvirtd --listen)
+
+up_ovn() { :; }
+
+up_neutron() {
+    configure neutron neutron.conf kolla/neutron.conf every-service.conf
+    once neutron-tables neutron-db-manage --config-file "$ETC/neutron.conf" upgrade heads
+    serve neutron 9696 neutron.conf neutron.wsgi.api:application
+    await_rabbitmq
+    start neutron-rpc controller neutron-rpc-server --config-file "$ETC/neutron.conf"
+    await_api neutron http://controller:9696
+    await_keystone
+    await has_neutron_agents
+    populate networks
+    ready Neutron
+}
+
+has_neutron_agents() { [ "$(sql -N neutron -e 'SELECT COUNT(*) FROM agents')" = 5 ]; }
+
+up_network_agents() { # up_network_agents NUMBER
+    local host=host$1 name firewalls=(iptables_hybrid openvswitch) config=$ETC/host$1-neutron.conf
+    render neutron kolla/neutron-agents.conf | sed "s/@NUMBER@/$1/; s/@FIREWALL@/${firewalls[$1 - 1]}/" >"$config"
+    await test -e "$STATE/done/neutron-tables"
+    await curl --silent http://controller:9696 # an agent would lose its first requests
+    start "$host-openvswitch" "$host" neutron-openvswitch-agent --config-file "$config"
+    [ "$1" = 1 ] || return 0
+    await_process "$host-openvswitch" on "$host" ovs-vsctl br-exists br-tun
+    for name in dhcp l3 metadata; do start "$host-$name" "$host" "neutron-$name-agent" --config-file "$config"; done
+}
+
+make_certificate() { # make_certificate PREFIX NAME PURPOSE: writes PREFIX-cert.pem and PREFIX-key.pem
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 -subj "/CN=$2" \
+        -addext basicConstraints=CA:FALSE -addext "extendedKeyUsage=$3" \
+        -CA "$ETC/ca.pem" -CAkey "$ETC/ca.key" -keyout "$1-key.pem" -out "$1-cert.pem"
+}
+
+secure_libvirt() { # secure_libvirt HOST: TCP with SASL, and VNC with TLS
+    local etc=$STATE/machines/$1/etc/libvirt
+    mkdir -p "$etc"/{sasl2,vnc}
+    on "$1" install -d -o tss /var/lib/swtpm-localca
+    printf '%s\n' 'listen_tls = 0' 'listen_tcp = 1' 'auth_tcp = "sasl"' >>"$etc/libvirtd.conf"
+    printf '%s\n' 'vnc_tls = 1' 'vnc_tls_x509_verify = 1' 'vnc_tls_x509_cert_dir = "/etc/libvirt/vnc"' >>"$etc/qemu.conf"
+    printf '%s\n' 'mech_list: digest-md5' 'sasldb_path: /etc/libvirt/passwd.db' >"$etc/sasl2/libvirt.conf"
+    echo "$PASSWORD" | on "$1" saslpasswd2 -p -c -a libvirt -f /etc/libvirt/passwd.db kilonova
+    render libvirt kolla/auth.conf | on "$1" install -m 0640 -g kilonova /dev/stdin /etc/libvirt/auth.conf
+    cp "$ETC/ca.pem" "$etc/vnc/ca-cert.pem"
+    once "$1-vnc" make_certificate "$etc/vnc/server" "$1" serverAuth
+    chown libvirt-qemu "$etc/vnc/server-key.pem"
+    echo "AllowUsers kilonova" >>"$etc/../ssh/sshd_config"
+    echo "IdentityFile $AGENT_HOME/ssh-key" >>"$etc/../ssh/ssh_config"
+}
+
+prepare_agent() { # prepare_agent NUMBER: as docs/deploy/libvirt-hosts.md says
+    on "host$1" install -d -m 0710 -o kilonova -g libvirt-qemu $AGENT_HOME
+    on "host$1" install -m 0600 -o kilonova "$ETC/ssh-key" $AGENT_HOME/ssh-key
+    sed "s|/opt/kilonova|$ROOT/.venv|; s|/etc/kilonova/libvirt-agent|$ETC/agent$1|; s| /tmp/tmp| /run/tmp/tmp|" \
+        "$STATE/checkout/examples/sudoers/kilonova" | on "host$1" install -m 0440 /dev/stdin /etc/sudoers.d/kilonova
+}
+
+list_extra_options() {
+    once proxy-certificate make_certificate "$ETC/proxy" proxy clientAuth
+    render kilonova kilonova-extra.conf kolla/kilonova.conf
+}
