@@ -63,7 +63,7 @@ class PluggedPort(msgspec.Struct, frozen=True, omit_defaults=True):
             hybrid=bindings.is_hybrid(vif),
             per_port_bridge=host.os_vif is not None and host.os_vif.per_port_bridge,
             socket=bindings.get_socket(vif) if bindings.is_vhost_user(vif) else None,
-            pci_slot=vif.profile.get("pci_slot") if bindings.has_representor(vif) else None,
+            pci_slot=vif.pci_slot if bindings.has_representor(vif) else None,
         )
 
     def get_link_name(self, prefix: str) -> str:
