@@ -130,6 +130,15 @@ def test_a_port_that_was_plugged_without_os_vif_is_removed_with_or_without_it(ho
     assert inventory(host).ports == {"br-int": ["fabric", OUTER]}
 
 
+def test_the_patch_port_of_a_trunk_is_left_to_neutron(host):
+    patch = f"tpi-{PORT[:11]}"
+    interfaces.plug(host, SPEC, port("trunk"))
+    vsctl(host, "add-port", "br-int", patch, "--", "set", "Interface", patch, "type=internal")
+    interfaces.unplug_guest(host, SPEC.uuid, ())
+    assert inventory(host).ports == {"br-int": ["fabric", patch]}
+    vsctl(host, "del-port", patch)
+
+
 def test_a_host_without_os_vif_names_the_extra_that_a_hybrid_port_needs(host):
     with pytest.raises(GuestFailed, match="lacks the extra ports"):
         interfaces.plug(replace(host, os_vif=None), SPEC, port("hybrid"))

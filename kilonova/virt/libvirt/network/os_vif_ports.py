@@ -28,6 +28,7 @@ from kilonova.virt.libvirt.network.settings import OsVifSettings
 
 LOG = logging.getLogger(__name__)
 
+_PORT_PREFIXES: Final = ("qvo", "vhu", "ibp", "pb", "vfr")  # those of os-vif's ports in Open vSwitch
 _NIL: Final = "00000000-0000-0000-0000-000000000000"
 _loading = threading.Lock()
 
@@ -112,7 +113,8 @@ def unplug(host: Hypervisor, tap: str) -> None:
     if port is not None:
         with _use_plugin(host, port.per_port_bridge) as plugin:
             plugin.unplug(*_build_objects(plugin, port, tap))
-            if any(port.id[:11] in name for name in _list_ports(plugin)):  # os-vif only logs errors of the database
+            names = (tap, *map(port.get_link_name, _PORT_PREFIXES))
+            if any(name.startswith(names) for name in _list_ports(plugin)):  # os-vif only logs the database's errors
                 raise OSError("Open vSwitch has not removed the port")
 
 
