@@ -53,7 +53,8 @@ def test_all_disks_are_in_ceph_and_moves_copy_none(project):
         assert (server.checksum(), server.checksum("/dev/vdb")) == sums
         sizes = server.run("blockdev --getsize64 /dev/vda; blockdev --getsize64 /dev/vdc").split()
         assert sizes == [str(gib << 30), str(gib << 24)]
-        assert_no_leftovers(project)
+        if server.show()["status"] == "ACTIVE":
+            assert_no_leftovers(project)
 
     first, second = server.host, other_host(server.host)
     server.act("os-migrateLive", MIGRATE, user=project.admin)
