@@ -5,7 +5,7 @@
 # firewall on host2. Kilonova's agents run as the user kilonova and reach libvirt over TCP with SASL. Consoles use TLS.
 
 AGENT_HOME=/var/lib/kilonova-compute
-PACKAGES+=(sudo sasl2-bin libsasl2-modules conntrack dnsmasq-base dnsmasq-utils iptables ebtables iputils-arping swtpm swtpm-tools)
+PACKAGES+=(sudo sasl2-bin libsasl2-modules conntrack dnsmasq-base dnsmasq-utils iptables ebtables iputils-arping ovmf swtpm swtpm-tools)
 AS_AGENT=(setpriv --reuid kilonova --regid kilonova --init-groups env "HOME=$AGENT_HOME" "PATH=$SYSTEM_PATH")
 LIBVIRTD=(env SASL_CONF_PATH=/etc/libvirt/sasl2 libvirtd --listen)
 
@@ -56,7 +56,7 @@ secure_libvirt() { # secure_libvirt HOST: TCP with SASL, and VNC with TLS
     once "$1-vnc" make_certificate "$etc/vnc/server" "$1" serverAuth
     chown libvirt-qemu "$etc/vnc/server-key.pem"
     echo "AllowUsers kilonova" >>"$etc/../ssh/sshd_config"
-    echo "IdentityFile $AGENT_HOME/ssh-key" >>"$etc/../ssh/ssh_config"
+    sed -i "s|^IdentityFile .*|IdentityFile $AGENT_HOME/ssh-key|" "$etc/../ssh/ssh_config"
 }
 
 prepare_agent() { # prepare_agent NUMBER: as docs/deploy/libvirt-hosts.md says
