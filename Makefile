@@ -18,13 +18,13 @@ OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guest
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
-	openstack-keys openstack-ceph openstack-cloud-init
+	openstack-keys openstack-ceph openstack-cloud-init openstack-kolla
 # The tests that need Manila, Cyborg or Barbican
 SHARE_TESTS := tests/contract/clients/test_shares.py tests/openstack/test_shares.py
 ACCELERATOR_TESTS := tests/contract/clients/test_accelerators.py tests/openstack/test_accelerators.py
 CEPH_TESTS := tests/openstack/test_ceph_disks.py tests/openstack/test_host_upgrade.py
 KEY_TESTS := $(addprefix tests/openstack/test_,encrypted_volumes.py encrypted_tpms.py signed_images.py)
-NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_cloud_init.py)
+NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_kolla.py tests/openstack/test_cloud_init.py)
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
 FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
@@ -116,6 +116,10 @@ openstack-tempest: $(VENV)/.volumes $(SUITES)/.done  ## Run tempest with logins 
 
 openstack-shares: $(VENV)/.volumes  ## Add Manila to the cloud, and test its client and servers with shares
 	$(CLOUD) run +manila $(PYTEST) $(SHARE_TESTS) $(ARGS)
+
+openstack-kolla: $(VENV)/.volumes  ## In a second cloud, test Neutron's Open vSwitch agent, agents without root, SASL and VeNCrypt
+	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_VARIANT=kolla KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/kilonova-openstack}-kolla \
+		$(CLOUD) run $(PYTEST) --tier full tests/openstack/test_kolla.py $(ARGS)
 
 openstack-keys: $(VENV)/.volumes  ## Add Barbican to the cloud, and test encrypted volumes and TPMs, and signed images
 	$(CLOUD) run +barbican $(PYTEST) --tier full $(KEY_TESTS) $(ARGS)

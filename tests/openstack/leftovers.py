@@ -9,7 +9,8 @@ from tests.openstack.access import ADDRESSES, HOSTS, control, output, wait_long
 UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 INVENTORY = (
     "virsh list --all --uuid | sed 's/^/domain /'; ls /var/lib/kilonova-compute/instances | sed 's/^/directory /';"
-    "ls /sys/class/net | sed 's/^/tap /'; ovs-vsctl list-ports br-int | sed 's/^/switch-port /'"
+    "ls /sys/class/net | sed 's/^/tap /'; "
+    "ovs-vsctl --bare --columns=name list Port | sed 's/^qvo/tap/; s/^/switch-port /'"
 )
 
 
@@ -198,7 +199,10 @@ def _on_host(project, host):
     lines = control("on", host, "sh", "-c", INVENTORY).splitlines()
     query = f"/servers?all_tenants=1&project_id={project.id}&changes-since=2000-01-01T00:00:00Z"
     servers = {server["id"] for server in project.admin.compute.get(query)["servers"]}
-    query = "SELECT LEFT(id, 11) FROM ports WHERE project_id != '{0}' UNION SELECT LEFT(id, 10) FROM networks"
+    query = (
+        "SELECT LEFT(id, 11) FROM ports WHERE project_id != '{0}' OR device_owner = 'network:dhcp'"
+        " UNION SELECT LEFT(id, 10) FROM networks"
+    )
     foreign = set(control("sql", "-N", "neutron", "-e", query.format(project.id)).split())
     for line in lines:
         tap = re.fullmatch(r"\S+ tap([-0-9a-f]{11})", line)

@@ -101,6 +101,7 @@ def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], 
 def _copy_with_ssh(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
     """Copy files over SSH with tar, because scp does not preserve sparse files."""
     send = shlex.join(["tar", "--create", "--sparse", "--directory", str(folder), "--", *names])
+    send += " || test $? = 1"  # a running guest has changed its log, or its UEFI variables, which QEMU sends again
     pipeline = f'{_SSH} -- "$0" "$1" | tar --extract --no-same-owner --directory "$2"'
     subprocesses.run("bash", "-o", "pipefail", "-c", pipeline, address, send, into)
 
