@@ -5,6 +5,7 @@ PACKAGES=(
     curl ethtool iproute2 iputils-ping openssl procps openssh-server
     mariadb-server rabbitmq-server memcached
     qemu-system-x86 qemu-utils qemu-block-extra libvirt-daemon-system libvirt-clients python3-libvirt dosfstools e2fsprogs
+    swtpm swtpm-tools cryptsetup-bin
     openvswitch-switch ovn-central ovn-host haproxy
     ceph-mon ceph-osd ceph-mgr ceph-common python3-rbd python3-rados
 )
