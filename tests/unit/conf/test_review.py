@@ -76,7 +76,7 @@ def test_novas_defaults_stop_nothing(write):
                 + (",".join(default) if isinstance(default, list) else str(default))
             )
     found = review(load([write("\n".join(lines))], warn=False), PROCESSES)
-    assert len(found.findings) > 60
+    assert len(found.findings) == len(lines) > 1
     assert found.errors == []
 
 
