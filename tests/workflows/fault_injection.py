@@ -131,8 +131,8 @@ def _override(action: str, cloud: Cloud, server: str) -> None:
 
 
 def _work(cloud: Cloud) -> None:
-    """Run all pending work, unless the scheduler is the paused thread: it handles one request at a time."""
-    if not any(caller.startswith("scheduler/") for caller in callers()):
+    """Run all pending work, unless the paused thread is the scheduler or sends a host report: both hold a lock."""
+    if not any(caller.startswith(("scheduler/", "agent/reports.py")) for caller in callers()):
         cloud.work()
 
 
