@@ -21,7 +21,11 @@ _SUCCESS: Final = bytes(4)
 
 @dataclass(frozen=True, slots=True)
 class VncSecurity:
-    """schemes: the accepted values of `[vnc] auth_schemes`, the preferred one first. tls: the context for VeNCrypt."""
+    """How the proxy authenticates to VNC servers.
+
+    schemes: the accepted values of `[vnc] auth_schemes`, the preferred one first.
+    tls: the context for VeNCrypt.
+    """
 
     schemes: tuple[str, ...]
     tls: ssl.SSLContext

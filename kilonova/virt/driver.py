@@ -26,10 +26,7 @@ T = TypeVar("T")
 PowerTarget = Literal["running", "paused", "suspended", "shutdown", "reboot-soft"]
 Device = Disk | Vif
 Keep = Literal["nothing", "root", "ephemeral", "all", "pool"]
-"""Which local disks to preserve when a guest is removed: none, the root disk, ephemeral disks and swap, or all.
-
-"pool" preserves those in a storage pool. Only a driver that has reported a `disk_pool` gets it.
-"""
+"""Which local disks stay when a guest is removed. "ephemeral" includes swap; "pool" means those in `disk_pool`."""
 
 
 class HostUnknown(NotFound):

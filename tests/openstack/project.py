@@ -9,6 +9,8 @@ from functools import cached_property
 
 from tests.openstack.access import User, output, wait_long
 
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+MIGRATE = {"host": None, "block_migration": "auto"}
 NANO, MICRO = "42", "84"
 NEW_VOLUME = {"destination_type": "volume", "volume_size": 1, "delete_on_termination": True}
 SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")

@@ -9,8 +9,8 @@ import pytest
 from tests.openstack import ceph
 from tests.openstack.access import agents_with, control, failed, other_host, output, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
-from tests.openstack.test_kills import test_no_kill_loses_data_or_leaves_anything_behind  # noqa: F401
-from tests.openstack.test_moves import BOOT_ID, MIGRATE
+from tests.openstack.project import BOOT_ID, MIGRATE
+from tests.openstack.random_kills import assert_kills_lose_nothing
 
 EPHEMERAL = {"OS-FLV-EXT-DATA:ephemeral": 1}
 
@@ -226,3 +226,7 @@ def test_the_hosts_report_the_size_of_the_cluster(project):
     for provider in placement.get("/resource_providers")["resource_providers"]:
         path = f"/resource_providers/{provider['uuid']}/inventories/DISK_GB"
         wait_long(lambda path=path: placement.get(path)["total"] == total)
+
+
+def test_no_kill_loses_data_or_leaves_anything_behind(project):
+    assert_kills_lose_nothing(project)

@@ -9,8 +9,7 @@ import pytest
 from tests.openstack import ceph
 from tests.openstack.access import ETC, HOSTS, agents_with, control, other_host, restart_agent, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
-from tests.openstack.project import MICRO
-from tests.openstack.test_moves import BOOT_ID, MIGRATE
+from tests.openstack.project import BOOT_ID, MICRO, MIGRATE
 from tools.released import export
 
 STATE = "/var/lib/kilonova-compute"

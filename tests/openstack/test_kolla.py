@@ -11,14 +11,12 @@ from websockets.sync.client import connect
 
 from tests.openstack.access import ETC, HOSTS, control, other_host, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
-from tests.openstack.project import MICRO, Server
+from tests.openstack.project import BOOT_ID, MICRO, MIGRATE, Server
 
 pytestmark = pytest.mark.skipif(
     os.environ.get("KILONOVA_TEST_VARIANT") != "kolla", reason="This needs another cloud: make openstack-kolla"
 )
 
-BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
-MIGRATE = {"host": None, "block_migration": "auto"}
 INSTANCES = "/var/lib/kilonova-compute/instances"
 
 

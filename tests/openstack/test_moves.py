@@ -11,9 +11,8 @@ import pytest
 from kilonova.workflows.steps.agent_commands import AGENT_DOWN_S, CHECK_INTERVAL_S
 from tests.openstack.access import HOSTS, control, failed, other_host, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
+from tests.openstack.project import BOOT_ID, MIGRATE
 
-BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
-MIGRATE = {"host": None, "block_migration": "auto"}
 AGENTS = ("kn-agent1", "kn-agent2")
 LONGEST_GAP = 2.0  # seconds
 

@@ -4,8 +4,7 @@ import pytest
 
 from tests.openstack.access import User, control, other_host, output, wait_long
 from tests.openstack.leftovers import assert_no_leftovers, differences
-
-MIGRATE = {"host": None, "block_migration": "auto"}
+from tests.openstack.project import MIGRATE
 
 
 def port_of(project, key):

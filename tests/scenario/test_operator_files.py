@@ -21,7 +21,7 @@ record = file
 ignored_options = record
 state_path = /var/lib/nova
 [libvirt]
-images_type = rbd
+images_type = lvm
 [quota]
 coers = 1
 [oslo_policy]
@@ -62,7 +62,7 @@ def no_other_cloud(monkeypatch):
 
 def test_the_terminal_shows_what_has_no_effect(cloud):
     text = "\n".join(cloud.lines).replace(f"{cloud.state_dir.parent}/", "")
-    assert "Warning: nova.conf:8: [libvirt] images_type = rbd is not supported" in text
+    assert "Warning: nova.conf:8: [libvirt] images_type = lvm is not supported" in text
     assert "Warning: nova.conf:10: [quota] coers is unknown" in text
     assert 'Warning: nova.conf:20: [pci] device_spec {"vendor_id":"1af4"} matches no device' in text
     assert text.count("Warning: policy.yaml:1: The rule os_compute_api:server:create is unknown") == 1

@@ -296,7 +296,8 @@ LOCKS = {
     "runtime": "requirements/runtime.lock", "build": "requirements/runtime.lock", "client": "requirements/client.lock",
     "peers": "requirements/peers.lock", "suites": "requirements/suites.lock", "interop": "requirements/interop.lock",
     "examples": "requirements/examples.lock", "libvirt": "requirements/libvirt.lock",
-    "volumes": "requirements/volumes.lock", "test": "requirements/test.lock",
+    "volumes": "requirements/volumes.lock", "keys": "requirements/volumes.lock", "ports": "requirements/volumes.lock",
+    "test": "requirements/test.lock",
     "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
     "manila-cyborg": "requirements/manila-cyborg.lock",
 }  # fmt: skip

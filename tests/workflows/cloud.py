@@ -64,6 +64,7 @@ from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.workflows.action_recorder import ServerRecorder
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
+from tests.workflows.fake_auth import SERVICE, wrap_with_fake_auth
 from tests.workflows.fake_cyborg import Cyborg
 from tests.workflows.fake_manila import Manila
 from tests.workflows.faulty_services import (
@@ -89,7 +90,7 @@ from tests.workflows.harness import (
 )
 from tests.workflows.temp_folders import create_fast_temp_folder
 
-PROJECT, USER, SERVICE = "d" * 32, "u" * 32, "5" * 32
+PROJECT, USER = "d" * 32, "u" * 32
 HOSTS = 4
 DATABASES = ("api", "cell0", "cell1", "network", "volumes", "images", "placement")
 KEY = ids.new_key()
@@ -121,28 +122,6 @@ class Process:
     agent: Agent | None = None
     conductor: Conductor | None = None
     timers: ManualTimers | None = None
-
-
-def wrap_with_fake_auth(app: Any, script: str, users: dict[str, Context] | None = None) -> Any:
-    """Wrap a WSGI application with fake authentication middleware.
-
-    users: request contexts by valid token. Without it, every request comes from the service user.
-    """
-
-    def call(environ: dict[str, Any], start_response: Any) -> Any:
-        environ["SCRIPT_NAME"] = script
-        token = environ.get("HTTP_X_AUTH_TOKEN")
-        who = {"roles": ["admin", "service"], "is_admin": True, "project_id": SERVICE, "user_id": SERVICE}
-        if users is not None and token != "token":
-            if token not in users:
-                start_response("401 Unauthorized", [("Content-Type", "application/json")])
-                return [b"{}"]
-            who = {name: getattr(users[token], name) for name in who}
-        service_roles = ["service"] if environ.get("HTTP_X_SERVICE_TOKEN") else []
-        environ["kilonova.context"] = Context(overwrite=False, service_roles=service_roles, **who)
-        return app(environ, start_response)
-
-    return call
 
 
 @dataclass

@@ -15,10 +15,11 @@ from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import find
 from kilonova.compute.servers.migration_setup import ChangeCell
 from kilonova.core.context import preserved
+from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import build_requests, cross_cell_copy
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import get_live_servers
+from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.scenarios import _request, booted, from_volume, guaranteed_port, server_group
 
 TINY = "1"
@@ -114,3 +115,12 @@ def change_cell(cloud: Cloud, server: str) -> str:
     if get_live_servers(cloud)[server][0] == "cell1":
         return server
     return build_requester(start_action, "change-cell", ChangeCell(cloud.cell1))(cloud, server)
+
+
+def after(cloud: Cloud, server: str, *requests: Callable[[Cloud, str], object]) -> Server:
+    """Run each request, checking for leaks after it, and return the server."""
+    for request in requests:
+        request(cloud, server)
+        cloud.run()
+        assert_stable(cloud)
+    return get_live_servers(cloud)[server][1]

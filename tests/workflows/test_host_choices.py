@@ -4,8 +4,9 @@ import pytest
 
 from tests.workflows import move_requests
 from tests.workflows.invariants import assert_stable
+from tests.workflows.move_requests import after
 from tests.workflows.scenario_runner import _reconcile
-from tests.workflows.test_moves import after, booted
+from tests.workflows.scenarios import booted
 
 
 @pytest.fixture

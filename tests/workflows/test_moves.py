@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -14,7 +13,6 @@ from kilonova.compute.servers.migration_setup import ResizeUnconfirmed
 from kilonova.compute.servers.resize import NotResized
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states
-from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import servers
 from tests.workflows import move_requests
@@ -22,21 +20,13 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.fake_manila import share
 from tests.workflows.image_requests import create_image
 from tests.workflows.invariants import assert_stable, get_live_servers, guests, running_twice
+from tests.workflows.move_requests import after
 from tests.workflows.repairs import apply_findings
 from tests.workflows.scenario_runner import FaultPoints, ScenarioRunner
 from tests.workflows.scenarios import add_accelerators, attach_share, booted, request_action, server_group, soft_delete
 from tests.workflows.workflow_scenarios import BY_NAME
 
 HOSTS = {f"sim-000{number}" for number in range(1, 5)}
-
-
-def after(cloud: Cloud, server: str, *requests: Callable[[Cloud, str], object]) -> Server:
-    """Run each request, checking for leaks after it, and return the server."""
-    for request in requests:
-        request(cloud, server)
-        cloud.run()
-        assert_stable(cloud)
-    return get_live_servers(cloud)[server][1]
 
 
 def later(cloud: Cloud, seconds: float, *reconcilers: str) -> None:

@@ -45,6 +45,7 @@ from kilonova.virt.live_migration import Intervention
 from kilonova.virt.simulated import cold_migration, snapshots
 from kilonova.virt.simulated import hardware as simulated_hardware
 from kilonova.virt.simulated.boot_log import build_boot_log
+from kilonova.virt.simulated.capabilities import list_capabilities
 from kilonova.virt.simulated.console_server import KINDS as CONSOLE_KINDS
 from kilonova.virt.simulated.console_server import ConsoleServer
 from kilonova.virt.simulated.cpu_load import CpuCounters
@@ -59,18 +60,6 @@ LOG = logging.getLogger(__name__)
 
 _NAMESPACE = "7b1f4c0e-52a4-5f0f-9f3c-0d5a6a2f6f11"  # node uuids derive from it and the host's name; never change it
 _SUPPORTED_INSTANCES = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
-_CAPABILITIES = frozenset(f"COMPUTE_{name}" for name in (
-    "ACCELERATORS", "ADDRESS_SPACE_EMULATED", "ADDRESS_SPACE_PASSTHROUGH", "DEVICE_TAGGING", "IMAGE_TYPE_AKI",
-    "IMAGE_TYPE_AMI", "IMAGE_TYPE_ARI", "IMAGE_TYPE_ISO", "IMAGE_TYPE_QCOW2", "IMAGE_TYPE_RAW", "MEM_BACKING_FILE",
-    "NET_ATTACH_INTERFACE", "NET_ATTACH_INTERFACE_WITH_TAG", "NET_VIF_MODEL_VIRTIO", "REMOTE_MANAGED_PORTS",
-    "RESCUE_BFV", "SECURITY_STATELESS_FIRMWARE", "STORAGE_BUS_VIRTIO", "STORAGE_VIRTIO_FS", "TRUSTED_CERTS",
-    "VOLUME_ATTACH", "VOLUME_ATTACH_WITH_TAG", "VOLUME_EXTEND", "VOLUME_MULTI_ATTACH",
-))  # fmt: skip
-
-_NUMA_CAPABILITIES = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
-_TPM_CAPABILITIES = frozenset(f"COMPUTE_SECURITY_TPM_{name}" for name in (
-    "1_2", "2_0", "CRB", "TIS", "SECRET_SECURITY_USER", "SECRET_SECURITY_HOST", "SECRET_SECURITY_DEPLOYMENT",
-))  # fmt: skip
 _DEFAULTS = SimulatedSettings()
 _OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
 _POLL_INTERVAL: Final = 0.2  # seconds between polls for incidents that another process has injected
@@ -126,8 +115,7 @@ class SimulatedDriver:
         self._watcher: threading.Thread | None = None
 
     def capabilities(self) -> frozenset[str]:
-        capabilities = _CAPABILITIES | _TPM_CAPABILITIES if self._settings.hardware.tpm else _CAPABILITIES
-        return capabilities | _NUMA_CAPABILITIES if self._state.cells else capabilities
+        return list_capabilities(numa=bool(self._state.cells), tpm=self._settings.hardware.tpm)
 
     def end_delays(self) -> None:
         """Cut short the simulated delays of running calls, because the driver is about to be closed."""

@@ -185,3 +185,12 @@ def test_an_image_is_deleted_once_and_not_while_it_is_protected(cloud, service, 
         (False, 404),
     ]
     assert refusal(cloud, service.show, key) == (404, ImageNotFound)
+
+
+@covers(HttpImages, "list_locations", "add_location", "copy_to_store")
+def test_an_image_without_data_has_no_location_and_an_absent_one_gets_none(cloud, service, member, new):
+    """Locations in a store are tested in tests/openstack/test_ceph_disks.py: the embedded service has none."""
+    key = new(**RAW)
+    assert service.list_locations(key) == member.list_locations(key) == []
+    assert refusal(cloud, service.add_location, ABSENT, "rbd://cluster/pool/image/snap") == (404, ImageNotFound)
+    assert refusal(cloud, service.copy_to_store, ABSENT, "ceph") == (404, ImageNotFound)

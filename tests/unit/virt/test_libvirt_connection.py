@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 
 def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     awake, daemon = threading.Event(), connection.Connection("qemu:///system", patience=0)
-    binding = Mock(libvirtError=OSError, open=Mock(side_effect=lambda _uri: awake.wait() and Mock()))
+    binding = Mock(libvirtError=OSError, openAuth=Mock(side_effect=lambda *_: awake.wait() and Mock()))
     monkeypatch.setattr(connection, "libvirt", binding)
     monkeypatch.setattr(connection, "_start_event_loop", lambda: None)
 
@@ -27,4 +27,4 @@ def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.M
     assert not any(answers() for _ in range(3))
     awake.set()
     wait_until(answers)
-    assert binding.open.call_count == 1
+    assert binding.openAuth.call_count == 1

@@ -1,1 +1,1 @@
-"""What an agent without root does through a privileged helper process."""
+"""The privileged helper process of an agent without root."""

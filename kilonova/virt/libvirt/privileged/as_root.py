@@ -35,7 +35,7 @@ def enable_helper(config_files: Sequence[str]) -> None:
     from oslo_config import cfg
     from oslo_privsep import daemon, priv_context
 
-    from kilonova.virt.libvirt.privileged import helper
+    from kilonova.virt.libvirt.privileged import entrypoints
 
     paths = [os.path.abspath(path) for path in config_files]
     cfg.CONF([], project="kilonova", default_config_files=paths, default_config_dirs=[])  # privsep reads only this one
@@ -45,11 +45,11 @@ def enable_helper(config_files: Sequence[str]) -> None:
         cfg.CONF.register_opts(priv_context.OPTS, group=section)
         cfg.CONF.set_default("helper_command", command.replace("$", r"\$"), group=section)
     try:
-        helper.context.start()
+        entrypoints.context.start()
     except (daemon.FailedToDropPrivileges, OSError) as error:
         raise ConfigError(
             f"The agent runs without root, and cannot start its privileged helper: {error}. "
-            f"Allow this user to run: {helper.context.conf.helper_command}"
+            f"Allow this user to run: {entrypoints.context.conf.helper_command}"
         ) from error
     _enabled.set()
 
@@ -86,10 +86,10 @@ def delete_tpm(path: Path) -> None:
 
 
 def _call(function: str, *arguments: Any) -> Any:
-    from kilonova.virt.libvirt.privileged import helper
+    from kilonova.virt.libvirt.privileged import entrypoints
 
     try:
-        return getattr(helper, function)(*arguments)
+        return getattr(entrypoints, function)(*arguments)
     except OSError:
         raise
     except Exception as error:  # the helper has died, and the next call starts it again

@@ -1,4 +1,4 @@
-"""What all hosts must know about a guest's disks, stored as attributes of the RADOS object `SERVER_kilonova`."""
+"""Stores the state of a guest's disks for all hosts, as attributes of the RADOS object `SERVER_kilonova`."""
 
 from __future__ import annotations
 
