@@ -17,7 +17,8 @@ LUKS = {"cipher": "aes-xts-plain64", "key_size": 256}
 
 
 @pytest.fixture
-def host(module_project, tmp_path):
+def host(tmp_path):
+    pytest.importorskip("os_brick")
     made = replace(HOST, instances_path=tmp_path / "instances")
     (made.instances_path / "_connections" / made.name).mkdir(parents=True)
     return made
