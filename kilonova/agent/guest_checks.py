@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -17,7 +18,7 @@ _TRUSTED_CERTS: Final = "COMPUTE_TRUSTED_CERTS"
 
 def prepare_new(driver: Driver, settings: AgentSettings, guest: GuestSpec) -> GuestSpec:
     """Return the guest of a new server, with a config drive if the host forces one. Raises GuestAborted."""
-    _check_certificates(driver, guest)
+    check_certificates(driver, guest.trusted_certs)
     if 0 <= settings.max_disk_devices_to_attach < len(guest.disks):
         raise GuestAborted(reason=_describe_limit(settings))
     return msgspec.structs.replace(guest, config_drive=True) if settings.force_config_drive else guest
@@ -25,7 +26,7 @@ def prepare_new(driver: Driver, settings: AgentSettings, guest: GuestSpec) -> Gu
 
 def check_rebuild(driver: Driver, host: str, guest: GuestSpec) -> None:
     """Raise GuestAborted or GuestFailed if the guest could not start with its new image."""
-    _check_certificates(driver, guest)
+    check_certificates(driver, guest.trusted_certs)
     if offers(driver, Validation):
         need(driver, Validation).validate(host, guest)
 
@@ -45,8 +46,9 @@ def get_shutdown_timeout(driver: Driver, settings: AgentSettings, host: str, ser
     return guest_specs.get_shutdown_timeout(need(driver, StoredSpecs).spec(host, server), settings.shutdown_timeout)
 
 
-def _check_certificates(driver: Driver, guest: GuestSpec) -> None:
-    if guest.trusted_certs and _TRUSTED_CERTS not in driver.capabilities():
+def check_certificates(driver: Driver, trusted: Sequence[str]) -> None:
+    """Raise GuestAborted if neither the agent has applied a server's trusted certificates nor the driver does."""
+    if trusted and _TRUSTED_CERTS not in driver.capabilities():
         raise GuestAborted(
             reason="The host has no key manager, so it does not verify image signatures, as "
             "trusted_image_certificates requires."

@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kilonova.agent import guest_checks
 from kilonova.agent.commands import DiskRemovalFailed
 from kilonova.agent.image_signatures import ImageUntrusted, ImageVerifier, SignatureSettings
 from kilonova.bus.guest import GuestSpec, Image
@@ -85,7 +86,8 @@ class KeyChecks:
         if self.verifier is None or not self.verifier.keys.exists():
             if (self.settings.verify_all or self.settings.get_trusted(())) and driver.name != "simulated":
                 raise ImageUntrusted(image=image.id, reason="the host has no key manager")
-            return False  # `guest_checks` refuses the server's certificates, unless the driver applies them
+            guest_checks.check_certificates(driver, requested)
+            return False
         self.verifier.verify(image.id, trusted)
         for name in ("kernel_id", "ramdisk_id"):
             if image.properties.get(name) not in (None, "", "nokernel"):

@@ -10,7 +10,7 @@ from kilonova.agent.image_signatures import ImageUntrusted, SignatureSettings
 from kilonova.agent.key_checks import KeyChecks
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.bus.guest_commands import CommandId, Rebuild, Rescue, Spawn
-from kilonova.virt.driver import GuestUnharmed
+from kilonova.virt.driver import GuestAborted, GuestUnharmed
 
 TICKET = CommandId("cell", "workflow", "step", 1, 1, "server", "host")
 GUEST = GuestSpec("server", "name", "name", "project", "user", 1, 64, 1, image=Image("image"), strict=True)
@@ -21,6 +21,9 @@ DEFAULT = SignatureSettings(validate_certificates=True, default_certificates=("d
 
 class Driver:
     name = "real"
+
+    def __init__(self, *traits):
+        self.capabilities = lambda: traits
 
 
 @pytest.mark.parametrize(
@@ -56,4 +59,7 @@ def test_no_image_passes_unverified_without_a_key_manager(verifier, command, err
 
 
 def test_without_a_key_manager_the_certificates_are_left_to_the_driver():
-    assert KeyChecks().prepare(Driver(), Spawn(TICKET, TRUSTING)).guest == TRUSTING
+    evacuation = Spawn(TICKET, TRUSTING, replace=True)
+    assert KeyChecks().prepare(Driver("COMPUTE_TRUSTED_CERTS"), evacuation).guest == TRUSTING
+    with pytest.raises(GuestAborted, match="does not verify image signatures"):
+        KeyChecks().prepare(Driver(), evacuation)
