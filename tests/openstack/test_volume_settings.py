@@ -9,7 +9,7 @@ MIB = 2**20
 
 
 def get_used_bytes(volume):
-    return json.loads(output("rbd", "du", "--format=json", f"one/volume-{volume}"))["total_used_size"]
+    return json.loads(output("rbd", "du", "--format=json", f"one/volume-{volume}"))["images"][0]["used_size"]
 
 
 def test_blocks_that_a_guest_discards_are_freed_in_ceph(project):
