@@ -9,6 +9,7 @@ from tests.openstack.access import Refused, control, other_host, wait_long
 from tests.openstack.barbican import LIVE, Barbican, assert_libvirt_secrets, assert_not_leaked, await_failure, verbose
 from tests.openstack.project import NANO
 
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 MARK = b"only in this TPM"
 # TPM2_NV_DefineSpace of the index 1500001 with MARK as its password, and TPM2_NV_ReadPublic.
 DEFINE = f"8002 0000003d 0000012a 40000001 00000009 40000009 0000 00 0000 0010{MARK.hex()}"
@@ -62,7 +63,7 @@ def is_plain(server):
 
 def test_only_the_owner_starts_a_guest_with_the_default_policy(project, flavor):
     server, barbican = boot_with_mark(project, flavor()), Barbican.of_member(project)
-    (secret,) = barbican.list()
+    (secret,), boot_id = barbican.list(), server.run(BOOT_ID)
     assert not is_plain(server)
     assert_libvirt_secrets()
     for request, value, action, reason in (
@@ -73,7 +74,7 @@ def test_only_the_owner_starts_a_guest_with_the_default_policy(project, flavor):
     ):
         project.admin.compute.post(f"{server.path}/action", {request: value})
         assert reason in await_failure(server, action)
-        assert server.becomes("ACTIVE").run("ls /tmp/c"), "the guest was not stopped"
+        assert server.becomes("ACTIVE").run(BOOT_ID) == boot_id
 
     server.act("suspend", then="SUSPENDED")
     server.act("resume")
