@@ -16,12 +16,13 @@ def debian(module_project):
     glance, made = module_project.admin.image, []
 
     def upload(name, disk_format, **properties):
-        record = {"name": name, "disk_format": disk_format, "container_format": "bare", "visibility": "public"}
+        container = "bare" if disk_format == "qcow2" else disk_format
+        record = {"name": name, "disk_format": disk_format, "container_format": container, "visibility": "public"}
         made.append(glance.post("/images", record | properties)["id"])
         glance.upload(f"/images/{made[-1]}/file", (IMAGE / name).read_bytes())
         return made[-1]
 
-    boot = {"kernel_id": upload("kernel", "raw"), "ramdisk_id": upload("ramdisk", "raw")}
+    boot = {"kernel_id": upload("kernel", "aki"), "ramdisk_id": upload("ramdisk", "ari")}
     yield upload("disk", "qcow2", hw_cdrom_bus="scsi", **boot)  # Debian's cloud kernel has no driver for IDE
     for image in made:
         glance.delete(f"/images/{image}")
