@@ -27,9 +27,9 @@ UNREACHABLE: Final[dict[str, str]] = {
 
 
 def modules() -> Iterator[str]:
-    """Every module of the package, without the scripts that only Alembic can import."""
+    """Every module of the package, without the scripts that only Alembic can import, and the one that needs privsep."""
     for module in pkgutil.walk_packages(kilonova.__path__, "kilonova."):
-        if ".migrations" not in module.name:
+        if ".migrations" not in module.name and not module.name.endswith(".privileged.entrypoints"):
             yield module.name
 
 
