@@ -150,8 +150,9 @@ def test_an_absent_feature_is_refused_and_leaves_nothing(hosts: Hosts, driver: L
     assert hosts.clear(driver) == []
     stored = structs.replace(spec, strict=False)
     driver.validate(HOST, stored)
-    with pytest.raises(GuestAborted, match="encrypted memory"):  # the new image of a rebuild
-        driver.validate(HOST, structs.replace(stored, image=Image("new", {"hw_mem_encryption": "true"})))
+    image = Image("new", {"hw_mem_encryption": "true", "hw_mem_encryption_model": "intel-tdx"})
+    with pytest.raises(GuestAborted, match="Intel TDX"):  # the new image of a rebuild
+        driver.validate(HOST, structs.replace(stored, image=image))
 
 
 def test_a_rescue_image_chooses_the_hardware_unless_it_names_its_device(hosts: Hosts, driver: LibvirtDriver) -> None:
