@@ -1,13 +1,17 @@
 """What the privileged helper does, and what it refuses."""
 
+import importlib.util
 import os
+import re
 import stat
 import subprocess
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from kilonova.virt.libvirt.privileged import operations
+from tools.distribution import ROOT
 
 SERVER = "0123abcd-4567-4000-8000-000000000001"
 
@@ -88,3 +92,10 @@ def test_only_the_tpm_directory_of_a_server_is_created_and_deleted(scope):
     for _ in range(2):
         operations.delete_tpm(scope, SERVER)
     assert list(scope.tpm.iterdir()) == []
+
+
+def test_the_sudoers_rule_names_the_context_of_the_helper():
+    rule = (ROOT / "examples/sudoers/kilonova").read_text().replace("\\.", ".")
+    ((module, name),) = re.findall(r"(kilonova\.virt[\w.]+)\.(\w+)", rule)
+    source = Path(importlib.util.find_spec(module).origin).read_text()  # importing it needs an extra
+    assert f'pypath=f"{{__name__}}.{name}"' in source
