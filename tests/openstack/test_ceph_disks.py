@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 
 import pytest
@@ -91,13 +92,14 @@ def test_a_snapshot_stays_in_ceph_and_outlives_its_server(project):
 
 def test_boot_and_snapshot_of_a_ten_times_larger_image_move_no_data(project, raw_tiny, tmp_path):
     """Prints the times. Asserts what they follow from: nothing is downloaded, and the new disk is nearly empty."""
+    flavor = project.new_flavor(disk=3)
     for factor in (1, 10):
         raw = ceph.write_raw_tiny(tmp_path / f"tiny-{factor}")
         with raw.open("ab") as file:
             file.write(os.urandom((factor - 1) * raw_tiny.stat().st_size))
         project.images.add(image := ceph.upload(project.member, raw))
         began = time.monotonic()
-        server = project.create(imageRef=image).becomes("ACTIVE")
+        server = project.create(imageRef=image, flavorRef=flavor).becomes("ACTIVE")
         active = time.monotonic()
         (usage,) = json.loads(output("rbd", "du", "--format=json", f"vms/{server.id}_disk"))["images"]
         server.booted()
@@ -107,13 +109,13 @@ def test_boot_and_snapshot_of_a_ten_times_larger_image_move_no_data(project, raw
             f"{raw.stat().st_size >> 20} MiB: boot {active - began:.1f} s, snapshot {time.monotonic() - booted:.1f} s"
         )
         assert usage["used_size"] <= raw_tiny.stat().st_size
-        assert f"/images/{image}/file" not in glance_log().replace(f"PUT /v2/images/{image}/file", "")
-        assert f"/images/{snapshot}/file" not in glance_log()
+        assert (list_transfers(image), list_transfers(snapshot)) == (["PUT"], [])
         server.delete()
 
 
-def glance_log():
-    return (ceph.ETC.parent / "log/glance.log").read_text()
+def list_transfers(image):
+    """The methods of the requests that Glance has had for an image's data."""
+    return re.findall(rf"(\w+) /images/{image}/file", (ceph.ETC.parent / "log/glance.log").read_text())
 
 
 def test_images_that_cannot_be_cloned_are_copied(project, raw_tiny):

@@ -22,7 +22,8 @@ def running_from(host, path):
     """Let a host's agent import from another PYTHONPATH."""
     command = ETC.parent / f"commands/kn-agent{host[-1]}"
     before = command.read_text()
-    command.write_text(before.replace(f"PYTHONPATH={ETC.parent}/checkout", f"PYTHONPATH={path}"))
+    variables = f"PYTHONPATH={path}\0SSL_CERT_FILE={ETC}/ca.pem"  # cd224b9 ignores `cafile` when it authenticates
+    command.write_text(before.replace(f"PYTHONPATH={ETC.parent}/checkout", variables))
     try:
         restart_agent(host)
         yield
