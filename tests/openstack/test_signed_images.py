@@ -8,7 +8,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from tests.openstack.access import wait_long
+from tests.openstack import ceph
+from tests.openstack.access import agents_with, wait_long
 from tests.openstack.barbican import Barbican, await_failure, verbose
 
 DATA = bytes(1 << 20)
@@ -34,25 +35,18 @@ class Signer:
         return base64.b64encode(self.key.sign(data, scheme, hashes.SHA256())).decode()
 
 
-def upload(project, data, **fields):
-    glance = project.member.image
-    image = glance.post("/images", {"name": "signed", "container_format": "bare", **fields})["id"]
-    project.images.add(image)
-    headers = {"Content-Type": "application/octet-stream"}
-    response = glance._api.put(f"/v2/images/{image}/file", data=data, headers=headers)
-    assert response.ok, response.text
-    return image
-
-
 def change(project, image, name, value):
     headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
     patch = [{"op": "add", "path": f"/{name}", "value": value}]
     assert project.member.image._api.patch(f"/v2/images/{image}", json=patch, headers=headers).ok
 
 
-def upload_signed(project, signer):
+def upload_signed(project, signer, store="files"):
     """Return a signed image. Its properties are set after the upload, so that Glance does not check them."""
-    image = upload(project, DATA, disk_format="raw")
+    glance = project.member.image
+    image = glance.post("/images", {"name": "signed", "container_format": "bare", "disk_format": "raw"})["id"]
+    project.images.add(image)
+    glance.upload(f"/images/{image}/file", DATA, **{"X-Image-Meta-Store": store})
     change(project, image, "img_signature", signer.sign(DATA))
     change(project, image, "img_signature_certificate_uuid", signer.id)
     change(project, image, "img_signature_hash_method", "SHA-256")
@@ -111,3 +105,15 @@ def test_a_host_that_verifies_all_images_refuses_unsigned_ones_and_unshelves(pro
         wait_long(lambda: server.show()["status"] == "ACTIVE", explain=server.show)
         server.act("shelve", then="SHELVED_OFFLOADED")
         server.act("unshelve")
+
+
+def test_an_image_that_is_cloned_in_ceph_is_verified_too(project):
+    root = Signer(project, "root")
+    signer = Signer(project, "signer", root)
+    image, altered = (upload_signed(project, signer, store="ceph") for _ in range(2))
+    change(project, altered, "img_signature", signer.sign(b"other data"))
+    with agents_with(ceph.OPTIONS):
+        server = project.create(imageRef=image, trusted_image_certificates=[root.id]).becomes("ACTIVE")
+        assert ceph.describe(f"vms/{server.id}_disk")["parent"]["image"] == image
+        server.delete()
+        assert "the signature does not match the image's data" in get_fault(project, altered, root.id)
