@@ -121,8 +121,8 @@ openstack-kolla: $(VENV)/.volumes  ## In a second cloud, test Neutron's Open vSw
 	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_VARIANT=kolla KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/kilonova-openstack}-kolla \
 		$(CLOUD) run $(PYTEST) --tier full tests/openstack/test_kolla.py $(ARGS)
 
-openstack-keys: $(VENV)/.volumes  ## Add Barbican to the cloud, and test encrypted volumes and TPMs, and signed images
-	$(CLOUD) run +barbican $(PYTEST) --tier full $(KEY_TESTS) $(ARGS)
+openstack-keys: $(VENV)/.volumes  ## Add Barbican and a store in Ceph to the cloud, and test encrypted volumes and TPMs, and signed images
+	$(CLOUD) run +barbican +rbd $(PYTEST) --tier full $(KEY_TESTS) $(ARGS)
 
 openstack-accelerators: $(VENV)/.volumes  ## Add Cyborg to the cloud, and test its client and servers with accelerators
 	$(CLOUD) run +cyborg $(PYTEST) $(ACCELERATOR_TESTS) $(ARGS)

@@ -18,13 +18,17 @@ PROCESSES = ("kn-conductor",) * 3 + ("kn-agent1", "kn-agent2") * 2 + ("kn-api", 
 """Those that do most of the work are killed most often."""
 
 
-def assert_kills_lose_nothing(project):
+def assert_kills_lose_nothing(project, *users):
+    """users: instances of ServerLifecycleLoop. By default, one boots from an image and one from a volume."""
     seed = int(os.environ.get("KILONOVA_TEST_SEED") or random.randrange(10**6))
     print(f"KILONOVA_TEST_SEED={seed}")
     chance, done = random.Random(seed), threading.Event()
-    users = [ServerLifecycleLoop(project, name, done) for name in ("image", "volume")]
+    users = users or (
+        ServerLifecycleLoop(project, "image"),
+        ServerLifecycleLoop(project, "volume", **project.root_volume()),
+    )
     with ThreadPoolExecutor() as pool:
-        running = [pool.submit(user.live) for user in users]
+        running = [pool.submit(user.live, done) for user in users]
         try:
             for _ in range(KILLS):
                 time.sleep(chance.uniform(2, 12))
@@ -45,16 +49,17 @@ def assert_kills_lose_nothing(project):
 class ServerLifecycleLoop:
     """Takes one server after the other through all operations until `done` is set. None may end in ERROR."""
 
-    def __init__(self, project, root, done):
-        self.project, self.root, self.done, self.doing = project, root, done, "nothing"
-        self.volume = project.new_volume()
+    def __init__(self, project, name, volume=None, larger=MICRO, **fields):
+        """volume: is attached to each server. larger: the flavor of the resize. fields: of each new server."""
+        self.project, self.name, self.larger, self.fields, self.doing = project, name, larger, fields, "nothing"
+        self.volume = volume or project.new_volume()
 
-    def live(self):
+    def live(self, done):
         steps = (self.boot, self.attach, self.migrate, self.resize, self.shelve, self.check, self.detach, self.delete)
-        while not self.done.is_set():
+        while not done.is_set():
             for step in steps:
                 self.doing = step.__name__
-                print(time.strftime("%T"), self.root, self.doing)
+                print(time.strftime("%T"), self.name, self.doing)
                 step()
 
     def request(self, send, has_arrived):
@@ -80,11 +85,10 @@ class ServerLifecycleLoop:
         call_with_retries(lambda: self.server.becomes(then))
 
     def find(self):
-        return self.project.member.compute.get(f"/servers?name={self.root}")["servers"]
+        return self.project.member.compute.get(f"/servers?name={self.name}")["servers"]
 
     def boot(self):
-        fields = self.project.root_volume() if self.root == "volume" else {}
-        self.request(lambda: self.project.create(name=self.root, **fields), self.find)
+        self.request(lambda: self.project.create(name=self.name, **self.fields), self.find)
         (found,) = call_with_retries(self.find)
         self.server = Server(self.project, found["id"])
         call_with_retries(lambda: self.server.booted().write("/mark", self.server.id))
@@ -100,7 +104,7 @@ class ServerLifecycleLoop:
         self.act("os-migrateLive", {"host": None, "block_migration": "auto"}, "ACTIVE", self.project.admin)
 
     def resize(self):
-        self.act("resize", {"flavorRef": MICRO}, "VERIFY_RESIZE")
+        self.act("resize", {"flavorRef": self.larger}, "VERIFY_RESIZE")
         self.act("confirmResize", None, "ACTIVE")
 
     def shelve(self):

@@ -6,10 +6,18 @@ from contextlib import ExitStack
 import pytest
 
 from tests.openstack.access import Refused, control, other_host, wait_long
-from tests.openstack.barbican import LIVE, Barbican, assert_libvirt_secrets, assert_not_leaked, await_failure, verbose
-from tests.openstack.project import NANO
+from tests.openstack.barbican import (
+    LIVE,
+    Barbican,
+    assert_libvirt_secrets,
+    assert_not_leaked,
+    await_failure,
+    verbose,
+    volume_type,
+)
+from tests.openstack.project import BOOT_ID, NANO
+from tests.openstack.random_kills import ServerLifecycleLoop, assert_kills_lose_nothing, call_with_retries
 
-BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 MARK = b"only in this TPM"
 # TPM2_NV_DefineSpace of the index 1500001 with MARK as its password, and TPM2_NV_ReadPublic.
 DEFINE = f"8002 0000003d 0000012a 40000001 00000009 40000009 0000 00 0000 0010{MARK.hex()}"
@@ -131,3 +139,31 @@ def test_a_tpm_from_a_cloud_without_a_key_manager_stays_plain(project, flavor):
     server.act("reboot", {"type": "HARD"}, user=project.admin)
     server.booted().act("os-migrateLive", LIVE, user=project.admin)
     assert (succeeds(server, READ), is_plain(server), Barbican.of_member(project).list()) == (True, True, [])
+
+
+class TpmLifecycleLoop(ServerLifecycleLoop):
+    def boot(self):
+        super().boot()
+        assert succeeds(self.server, DEFINE)
+
+    def shelve(self):
+        """A server with a TPM cannot be shelved, so it is rebooted."""
+        self.act("reboot", {"type": "HARD"}, "ACTIVE")
+
+    def check(self):
+        super().check()
+        assert (succeeds(self.server, READ), call_with_retries(lambda: is_plain(self.server))) == (True, False)
+
+
+def test_no_kill_loses_a_key_or_leaves_one_behind(project, flavor):
+    barbican = Barbican.of_member(project)
+    with volume_type(project, luks=True) as luks:
+        volume = project.new_volume(volume_type=luks)
+        key = project.volume(volume)["encryption_key_id"]
+        barbican.share(key, Barbican.of_service().user_id)
+        assert_kills_lose_nothing(
+            project,
+            ServerLifecycleLoop(project, "luks", volume),
+            TpmLifecycleLoop(project, "tpm", larger=flavor("host"), flavorRef=flavor("host")),
+        )
+        assert_not_leaked(barbican.read(key))
