@@ -45,7 +45,9 @@ def test_cloud_init_gets_key_host_name_network_and_user_data(project, debian, so
     assert f"Datasource DataSource{source}" in server.console()
 
     (port,) = neutron.get(f"/ports?device_id={server.id}")["ports"]
-    facts = server.run("cat /ran /written; echo; cat /var/lib/cloud/data/instance-id; ip -o address; ip link", "debian")
+    files = "cat /ran /written; echo; cat /var/lib/cloud/data/instance-id"
+    facts = server.run(f"{files}; ip -o address; ip link; ip route", "debian")
     assert facts.splitlines()[:3] == ["web-server", "grüße", server.id]
     assert f"inet {port['fixed_ips'][0]['ip_address']}/24" in facts
+    assert f"default via {subnet['gateway_ip']} " in facts
     assert f"mtu {neutron.get(f'/networks/{project.network}')['network']['mtu']} " in facts
