@@ -119,7 +119,7 @@ openstack-shares: $(VENV)/.volumes  ## Add Manila to the cloud, and test its cli
 
 openstack-kolla: $(VENV)/.volumes  ## In a second cloud, test Neutron's Open vSwitch agent, agents without root, SASL and VeNCrypt
 	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_VARIANT=kolla KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/kilonova-openstack}-kolla \
-		$(CLOUD) run $(PYTEST) --tier full tests/openstack/test_kolla.py $(ARGS)
+		$(CLOUD) run +barbican +rbd $(PYTEST) --tier full tests/openstack/test_kolla.py $(ARGS)
 
 openstack-keys: $(VENV)/.volumes  ## Add Barbican and a store in Ceph to the cloud, and test encrypted volumes and TPMs, and signed images
 	$(CLOUD) run +barbican +rbd $(PYTEST) --tier full $(KEY_TESTS) $(ARGS)

@@ -9,7 +9,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from websockets.sync.client import connect
 
-from tests.openstack.access import ETC, HOSTS, control, other_host, virsh, wait_long
+from tests.openstack import ceph
+from tests.openstack.access import ETC, HOSTS, agents_with, control, other_host, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 from tests.openstack.project import BOOT_ID, MICRO, MIGRATE, Server
 
@@ -106,12 +107,34 @@ def test_files_that_only_root_or_qemu_may_read_move_too(project):
     control("on", "host1", "sh", "-c", f"echo kept | install -m 600 -o tss /dev/stdin {state}/mark; {rotate}")
     assert server.console().startswith("rotated")
     control("on", "host1", "sh", "-c", rotate)
-    server.act("migrate", then="VERIFY_RESIZE", user=project.admin)
+    server.act("resize", {"flavorRef": project.new_flavor({"hw:tpm_version": "2.0"})}, then="VERIFY_RESIZE")
     server.act("confirmResize")
     assert control("on", "host2", "cat", f"{state}/mark", f"{log}.0").split() == ["kept", "rotated"]
     server.delete()
     for host in HOSTS:
         wait_long(lambda: server.id not in control("on", host, "ls", "/var/lib/libvirt/swtpm"))  # noqa: B023
+
+
+def test_the_key_of_a_tpm_reaches_the_destination_of_a_live_migration(project):
+    """The source's agent logs in to the destination's libvirt for that."""
+    server = project.boot(flavorRef=project.new_flavor({"hw:tpm_version": "2.0", "hw:tpm_secret_security": "host"}))
+    source = server.host
+    server.act("os-migrateLive", MIGRATE, user=project.admin)
+    assert ["vtpm" in virsh(host, "secret-list") for host in (source, other_host(source))] == [False, True]
+    server.act("reboot", {"type": "HARD"}, user=project.admin)
+    assert server.booted().host == other_host(source)
+
+
+def test_disks_in_ceph_move_without_root(project):
+    with agents_with(ceph.OPTIONS):
+        server = project.boot(config_drive=True)
+        checksum, root = server.fill(), ceph.get_root_id(server)
+        server.act("os-migrateLive", MIGRATE, user=project.admin)
+        server.act("resize", {"flavorRef": MICRO}, then="VERIFY_RESIZE")
+        server.act("confirmResize")
+        assert (server.booted().checksum(), ceph.get_root_id(server)) == (checksum, root)
+        server.delete()
+        assert_no_leftovers(project)
 
 
 def test_a_guest_with_uefi_variables_and_a_volume_migrates_live(project):

@@ -26,6 +26,7 @@ from kilonova.disk_images import files
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.domain_xml.properties import TPM_VERSION, read_setting
 from kilonova.virt.libvirt.host import guest_secrets
+from kilonova.virt.libvirt.host.connection import open_uri
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage.guest_files import TPM_KEY, GuestDirectory
@@ -114,7 +115,7 @@ def send_secret(host: Hypervisor, spec: GuestSpec, uri: str) -> None:
     if secret := get_secret_uuid(host, spec):
         passphrase = host.connection.get().secretLookupByUUIDString(secret).value()
         try:
-            with closing(libvirt.openAuth(uri, [[], lambda *_: -1, None])) as peer:  # credentials come from auth.conf
+            with closing(open_uri(uri)) as peer:
                 guest_secrets.define(peer, spec.uuid, guest_secrets.TPM, passphrase, ephemeral=False, private=False)
         except libvirt.libvirtError as error:
             LOG.warning("The key of the TPM of guest %s was not sent to %s: %s", spec.uuid, uri, error)

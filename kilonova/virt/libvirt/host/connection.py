@@ -60,7 +60,7 @@ class Connection:
 
     def _connect(self) -> None:
         try:
-            opened = _open(self.uri)
+            opened = open_uri(self.uri)
         except libvirt.libvirtError as error:
             if self._failure != str(error):
                 LOG.warning("libvirt cannot be reached at %s: %s", self.uri, error)
@@ -72,7 +72,7 @@ class Connection:
         self._connection, self._failure = opened, ""
 
 
-def _open(uri: str) -> Any:
+def open_uri(uri: str) -> Any:
     """Open a connection. For SASL, libvirt takes the credentials from its auth.conf, and asks only for missing ones."""
 
     def ask(missing: list[Any], _data: None) -> int:
