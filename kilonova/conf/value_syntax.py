@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from kilonova.conf.unsupported_options import LIBVIRT
 from kilonova.core.host_metrics import METRIC_NAMES
+from kilonova.core.ids import is_uuid_like
 from kilonova.core.instance_names import FIELDS, format_instance_name
 
 
@@ -106,6 +107,7 @@ SYNTAXES: Final = (
     Syntax(r"DEFAULT\.default_ephemeral_format", _match("ext[234]|xfs|vfat|ntfs"),
            "ext2, ext3, ext4, xfs, vfat or ntfs"),
     Syntax(r"libvirt\.cpu_model_extra_flags", _match(r"[+-]?\w[\w.-]*"), "a CPU flag such as pcid, +pcid or -hle"),
+    Syntax(r"libvirt\.rbd_secret_uuid", is_uuid_like, "a UUID"),
     Syntax(r"libvirt\.live_migration_scheme", _match(r"[a-z][a-z0-9]*"), "a transport such as tcp, tls or ssh"),
     Syntax(r"libvirt\.live_migration_uri", _match(r"[\w+]+://\S+"), "a URI such as qemu+tls://%s/system"),
 )  # fmt: skip

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import time
+import uuid
 
 import pytest
 
@@ -57,7 +58,7 @@ def test_all_disks_are_in_ceph_and_moves_copy_none(project):
         if server.show()["status"] == "ACTIVE":
             assert_no_leftovers(project)
 
-    first, second = server.host, other_host(server.host)
+    first, second, blocked = server.host, other_host(server.host), output("ceph", "osd", "blocklist", "ls")
     server.act("os-migrateLive", MIGRATE, user=project.admin)
     assert server.run(BOOT_ID) == boot_id
     check(second, 1)
@@ -76,6 +77,7 @@ def test_all_disks_are_in_ceph_and_moves_copy_none(project):
     server.act("reboot", {"type": "HARD"})
     server.booted()
     check(first, 2)
+    assert output("ceph", "osd", "blocklist", "ls") == blocked
 
 
 def test_a_snapshot_stays_in_ceph_and_outlives_its_server(project):
@@ -84,6 +86,7 @@ def test_a_snapshot_stays_in_ceph_and_outlives_its_server(project):
     server.fill()
     shown = project.member.image.get(f"/images/{image}")
     assert (shown["stores"], shown["disk_format"], shown["size"]) == ("ceph", "raw", 1 << 30)
+    wait_long(lambda: project.member.image.get(f"/images/{image}")["os_hash_value"])  # Glance reads the clone
     server.delete()
     assert "parent" not in ceph.describe(f"images/{image}@snap")
     copy = project.boot(imageRef=image)
@@ -220,6 +223,13 @@ def test_an_outage_of_ceph_gives_a_clear_fault_and_loses_nothing(project, outage
         if outage is ceph.full_pool:  # deleting servers is how users free space
             doomed.delete()
     assert server.checksum() == checksum
+
+
+def test_an_agent_warns_at_its_start_if_libvirt_lacks_the_secret():
+    log, secret = ceph.ETC.parent / "log/kn-agent1.log", str(uuid.uuid4())
+    assert "cannot start without secret" not in log.read_text().rpartition("== started")[2]
+    with agents_with(f"[libvirt]\nrbd_secret_uuid = {secret}", ["host1"]):
+        assert f"guests in Ceph cannot start without secret {secret}" in log.read_text()
 
 
 def test_the_hosts_report_the_size_of_the_cluster(project):

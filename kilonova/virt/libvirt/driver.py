@@ -38,7 +38,7 @@ from kilonova.virt.libvirt.storage import (
     volume_snapshots,
     volumes,
 )
-from kilonova.virt.libvirt.storage.ceph import capacity, rbd_snapshots
+from kilonova.virt.libvirt.storage.ceph import startup as ceph_startup
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -97,8 +97,7 @@ class LibvirtDriver:
             _wrap_call(image_cache_records.add_legacy_files)(self, host.name)
             _wrap_call(orphans.sweep)(self, host.name)
             _wrap_call(keys.sweep)(self, host.name)
-            capacity.watch(host, self._closed)
-            rbd_snapshots.finish_interrupted(host)
+            ceph_startup.start(host, self._closed)
             threads.start(f"image-cache-{host.name}", partial(image_cache.run_cleanup_loop, host, self._closed))
 
     def hypervisor(self, host: str) -> Hypervisor:

@@ -118,6 +118,7 @@ def test_an_entry_that_is_no_dictionary_is_reported_at_its_own_line(check):
         ("[libvirt]\ncpu_model_extra_flags = pcid ssbd", "a CPU flag"),
         ("[libvirt]\nlive_migration_scheme = tls://", "a transport"),
         ("[libvirt]\nlive_migration_uri = %s/system", "a URI"),
+        ("[libvirt]\nrbd_secret_uuid = UUID", "it is not a UUID"),
     ],
 )
 def test_a_value_that_cannot_take_effect_causes_a_warning_at_its_own_line(check, text, cause):

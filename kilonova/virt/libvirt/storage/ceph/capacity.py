@@ -20,6 +20,9 @@ from kilonova.virt.libvirt.storage.ceph import cluster
 LOG = logging.getLogger(__name__)
 
 _INTERVAL_S: Final = 60
+_ADVICE: Final = (
+    "Check images_rbd_pool, images_rbd_ceph_conf, rbd_user, and that this user may read the keyring of rbd_user."
+)
 
 
 def get(host: Hypervisor) -> tuple[int, int]:
@@ -39,11 +42,8 @@ def watch(host: Hypervisor, closed: threading.Event) -> None:
         _refresh(host)
     except OSError as error:
         if not _get_path(host).exists():
-            raise ConfigError(
-                f"[libvirt] images_type = rbd does not work: {error}. Check images_rbd_pool, images_rbd_ceph_conf, "
-                "rbd_user, and that this user may read the keyring of rbd_user."
-            ) from error
-        LOG.warning("Host %s starts, but cannot create or start guests in Ceph: %s", host.name, error)
+            raise ConfigError(f"[libvirt] images_type = rbd does not work: {error}. {_ADVICE}") from error
+        LOG.warning("Host %s starts, but cannot create or start guests in Ceph: %s. %s", host.name, error, _ADVICE)
 
     def loop() -> None:
         while not closed.wait(_INTERVAL_S):
