@@ -6,6 +6,7 @@ from typing import Any
 
 from oslo_config import cfg
 
+from kilonova.conf.config_files import describe_invalid
 from kilonova.conf.devices import build_type_options
 from kilonova.conf.load import ConfigError
 from kilonova.core.pci.addresses import is_address
@@ -24,12 +25,14 @@ def read_types(conf: Any) -> tuple[MdevType, ...]:
 def _read_type(conf: Any, name: str) -> MdevType:
     title = f"mdev_{name}"
     conf.register_opts(build_type_options(name), group=title)
-    try:
-        group = conf[title]
-        addresses = tuple(dict.fromkeys(address.lower() for address in group.device_addresses))
-        row = MdevType(name, addresses, group.mdev_class, group.max_instances)
-    except (ValueError, cfg.Error) as error:
-        raise ConfigError(f"[{title}] cannot be used: {' '.join(str(error).split())}") from None
+
+    def read(option: str) -> Any:
+        try:
+            return conf[title][option]
+        except (ValueError, cfg.Error) as error:
+            raise ConfigError(f"[{title}] {option} cannot be used: {describe_invalid(error)}.") from None
+
+    addresses = tuple(dict.fromkeys(address.lower() for address in read("device_addresses")))
     if malformed := [address for address in addresses if not is_address(address)]:
         raise ConfigError(f"[{title}] device_addresses has {malformed[0]!r}; a PCI address looks like 0000:84:00.0.")
-    return row
+    return MdevType(name, addresses, read("mdev_class"), read("max_instances"))

@@ -79,6 +79,10 @@ class KeyManager:
             except KeyForbidden:
                 if not (public or ctx.is_admin):
                     raise
+            try:
+                return self.read_own(secret)
+            except KeyForbidden as error:
+                raise KeyForbidden(reason=f"{error.details['reason']}, and has refused the user too") from None
         return self.read_own(secret)
 
     def read_own(self, secret: str) -> bytes:

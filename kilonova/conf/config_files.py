@@ -121,13 +121,18 @@ def read_value(conf: Any, key: str, assignments: Sequence[Assignment]) -> Any:
     except (cfg.NoSuchOptError, cfg.NoSuchGroupError, cfg.TemplateSubstitutionError, RecursionError):
         cause = "a $ in its value refers to itself or to no option; write $$ for a dollar sign"
     except (ValueError, cfg.Error) as error:
-        cause = " ".join(str(error).rpartition(" is not valid: ")[2].split())
-        cause = re.sub(r"invalid literal for int\(\) with base 10: (.*)", r"\1 is not a whole number", cause)
-        cause = re.sub(r"could not convert string to float: (.*)", r"\1 is not a number", cause)
+        cause = describe_invalid(error)
         if any(line.key == key and re.search(r"\s[#;]", line.value) for line in assignments):
             cause += "; a comment needs a line of its own"
     location = _locate_malformed(key, assignments)
     raise ConfigError(f"{location}{': ' if location else ''}{format_key(key)} cannot be used: {cause.rstrip('.')}.")
+
+
+def describe_invalid(error: Exception) -> str:
+    """Return why oslo.config has refused a value, without its description of the option."""
+    cause = " ".join(str(error).rpartition(" is not valid: ")[2].split())
+    cause = re.sub(r"invalid literal for int\(\) with base 10: (.*)", r"\1 is not a whole number", cause)
+    return re.sub(r"could not convert string to float: (.*)", r"\1 is not a number", cause)
 
 
 def _locate_malformed(key: str, assignments: Sequence[Assignment]) -> str:

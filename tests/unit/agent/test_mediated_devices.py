@@ -40,8 +40,8 @@ def test_the_review_of_a_file_knows_the_groups_of_enabled_types(tmp_path):
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("[mdev_B]\nmdev_class = FPGA", r"\[mdev_B\] cannot be used.*mdev_class"),
-        ("[mdev_B]\nmax_instances = 0", r"\[mdev_B\] cannot be used.*max_instances"),
+        ("[mdev_B]\nmdev_class = FPGA", r"^\[mdev_B\] mdev_class cannot be used: Value 'FPGA' doesn't match"),
+        ("[mdev_B]\nmax_instances = 0", r"^\[mdev_B\] max_instances cannot be used: Should be greater"),
         ("[mdev_B]\ndevice_addresses = 84:00", "device_addresses has '84:00'"),
         (f"[mdev_B]\ndevice_addresses = {FIRST}\n[mdev_a-1]\ndevice_addresses = {FIRST}", "of several types"),
     ],

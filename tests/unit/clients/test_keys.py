@@ -6,7 +6,7 @@ import pytest
 
 from kilonova.clients.keys import KeyForbidden, KeyManager, KeyMissing, KeyUnreadable
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.core import ids
+from kilonova.core import context, ids
 
 
 class HttpError(Exception):
@@ -39,3 +39,11 @@ def test_only_a_failure_of_the_key_manager_is_worth_a_retry():
 def test_a_secret_is_named_only_by_its_uuid(secret):
     with pytest.raises(KeyMissing, match="is not the UUID of a secret"):
         KeyManager(Mock(), Mock()).read_own(secret)
+
+
+def test_a_refusal_names_both_the_administrator_and_the_service_user(monkeypatch):
+    monkeypatch.setattr(context, "current", lambda: Mock(auth_token="token", is_admin=True))
+    keys = KeyManager(Mock(), Mock())
+    keys._backend = Mock(get=Mock(side_effect=HttpError(403)))
+    with pytest.raises(KeyForbidden, match=r"denies the compute service access to .*, and has refused the user too"):
+        keys.read(ids.new_uuid())
