@@ -12,7 +12,7 @@ def port_of(project, key):
 
 
 def own_port(project, **fields):
-    made = project.member.network.create("port", network_id=project.network, **fields)["id"]
+    made = project.member.network.create("port", **{"network_id": project.network} | fields)["id"]
     project.ports.add(made)
     return made
 
@@ -97,8 +97,22 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
     wait_long(lambda: port_of(project, port["id"])["status"] == "ACTIVE")
 
 
-def test_a_port_that_neutron_cannot_bind_is_named_and_released(project):
-    port = own_port(project, **{"binding:vnic_type": "smart-nic"})
+@pytest.fixture
+def unmapped_network(project):
+    """A network of the project, on a physical network that no host has."""
+    neutron, provider = (
+        project.admin.network,
+        {"provider:network_type": "flat", "provider:physical_network": "unmapped"},
+    )
+    network = neutron.create("network", project_id=project.id, **provider)["id"]
+    project.member.network.create("subnet", network_id=network, cidr="10.99.0.0/24", ip_version=4)
+    yield network
+    project.clear()
+    neutron.delete(f"/networks/{network}")
+
+
+def test_a_port_that_neutron_cannot_bind_is_named_and_released(project, unmapped_network):
+    port = own_port(project, network_id=unmapped_network)
     server = project.create(networks=[{"port": port}, {"uuid": project.network}])
     wait_long(lambda: server.show()["status"] == "ERROR", explain=server.show)
     assert f"Binding failed for port {port}" in project.member.compute.get(server.path)["server"]["fault"]["message"]
