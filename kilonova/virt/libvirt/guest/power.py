@@ -16,6 +16,7 @@ from kilonova.virt.libvirt.guest import domains, lifecycle, passthrough
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage import volumes
+from kilonova.virt.libvirt.storage.ceph import ownership
 
 _POWER_BUTTON_INTERVAL: Final = 2.0  # seconds: a guest that is still booting does not notice its power button
 
@@ -30,7 +31,10 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
     if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF_STATES:
         raise GuestNotRunning(server=server, state=state)
     lifecycle.confirm_claim(host, server)
-    return replace(guest, power_state=_TARGETS[state](host, domain, timeout))
+    reached = _TARGETS[state](host, domain, timeout)
+    if reached == states.SHUTDOWN:  # or the next owner of the disks would blocklist clients that have ended
+        ownership.record_clients(host, host.get_directory(server))
+    return replace(guest, power_state=reached)
 
 
 def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:

@@ -98,8 +98,6 @@ def discard(host: Hypervisor, server: str, migration: str, version: Version, dis
         if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
             lifecycle.tear_down(host, server, disks, keep_tpm=False)
             shares.unmount_all(host, server)
-            if version == "copy":  # or the source would put the clients that have just ended on the blocklist
-                ownership.record_clients(host, directory)
         versions.discard(host, directory, other)
         if _find(host, server, migration, other_version) is None:
             ownership.release(host, directory, delete=False)
