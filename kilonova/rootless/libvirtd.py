@@ -41,6 +41,19 @@ table inet yard {{
 """
 _HIDE: Final = 'umask 777; touch "$0"; for f; do [ "$f" -ef "$0" ] || mount -n --bind "$0" "$f"; done'
 
+# If libvirtd dies while it launches QEMU, the domain's status file has no pid, and the next libvirtd keeps that domain
+# locked for ever. libvirt also never deletes the directories of a domain without a status file, as after a reboot.
+_CLEAN_UP_AND_START: Final = """
+run=$XDG_RUNTIME_DIR/libvirt/qemu/run state=$XDG_CONFIG_HOME/libvirt/qemu
+for status in "$run"/*.xml; do
+  if grep -qs "^<domstatus .* pid='0'" "$status"; then rm -f "$status"; fi
+done
+for folder in "$state"/lib/domain-* "$state"/channel/target/domain-*; do
+  grep -qsF "/${folder##*/}'" "$run"/*.xml || rm -rf "$folder"
+done
+exec libvirtd
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class Libvirtd:
@@ -68,11 +81,6 @@ def start(namespace: RootlessNamespace, name: str, number: int, home: Path, *, k
         logs).
     """
     config, runtime, sockets = _get_folders(namespace, number)
-    if not runtime.exists() and not count_guests(
-        namespace
-    ):  # after a reboot, libvirt forgets the folders of the guests that ran
-        for stale in list(home.glob("libvirt/qemu/**/domain-*/")):
-            shutil.rmtree(stale, ignore_errors=True)
     for folder in (home / "libvirt", runtime, sockets):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     _link(config, home.resolve())  # libvirt puts sockets below its configuration too
@@ -87,9 +95,8 @@ def start(namespace: RootlessNamespace, name: str, number: int, home: Path, *, k
         "XDG_RUNTIME_DIR": runtime,
         **_restrict_drivers(namespace.runtime_dir / "drivers"),
     }
-    namespace.ensure_daemon(
-        f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()}
-    )
+    argv = [*AS_USER, "sh", "-c", _CLEAN_UP_AND_START]
+    namespace.ensure_daemon(f"libvirtd-{name}", argv, env={key: str(path) for key, path in folders.items()})
     daemon = get_daemon(namespace, number)
     if not processes.wait_until(daemon.is_listening, _START_TIMEOUT):
         raise namespace.build_start_error(f"libvirtd-{name}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -87,6 +88,30 @@ def test_a_guest_that_died_with_libvirt_is_reported_and_commands_are_not(hosts: 
         os.kill(pid, signal.SIGKILL)
     assert told.get(timeout=PATIENCE)[0] == states.SHUTDOWN
     assert driver.guest(HOST, spec.uuid).power_state == states.SHUTDOWN
+
+
+def test_a_guest_starts_after_libvirt_died_before_it_knew_the_pid(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec, other, state = hosts.guest(), hosts.guest(), hosts.rootless.runtime_dir / "c1/libvirt/qemu"
+    driver.start(HOST, other)
+    of_other = set(state.glob("**/domain-*"))
+    driver.start(HOST, spec)
+    assert set(state.glob("**/domain-*")) > of_other > set()
+    daemon = hosts.rootless.list_daemons()[DAEMON]
+    os.kill(daemon, signal.SIGSTOP)
+    (status,) = hosts.rootless.runtime_dir.glob(f"r1/libvirt/qemu/run/*{spec.uuid}.xml")
+    launching = "<domstatus state='paused' reason='starting up' pid='0'>"
+    status.write_text(re.sub("<domstatus .*>", launching, status.read_text()))
+    for pid in (*processes.find_pids(spec.uuid), daemon):
+        os.kill(pid, signal.SIGKILL)
+
+    def is_off() -> bool:
+        with suppress(HypervisorUnreachable):
+            return driver.guest(HOST, spec.uuid).power_state == states.SHUTDOWN
+        return False
+
+    wait_long(is_off)
+    assert set(state.glob("**/domain-*")) == of_other
+    assert driver.start(HOST, spec).power_state == driver.guest(HOST, other.uuid).power_state == states.RUNNING
 
 
 def test_a_suspended_guest_gets_its_tap_back_after_a_reboot_of_the_host(hosts: Hosts, driver: LibvirtDriver) -> None:
