@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 from tests.openstack import ceph
-from tests.openstack.access import agents_with, control, failed, other_host, output, virsh, wait_long
+from tests.openstack.access import HOSTS, agents_with, control, failed, other_host, output, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 from tests.openstack.project import BOOT_ID, MIGRATE
 from tests.openstack.random_kills import assert_kills_lose_nothing
@@ -235,7 +235,8 @@ def test_an_agent_warns_at_its_start_if_libvirt_lacks_the_secret():
 def test_the_hosts_report_the_size_of_the_cluster(project):
     total = json.loads(output("ceph", "df", "--format=json"))["stats"]["total_bytes"] >> 30
     placement = project.admin.placement
-    for provider in placement.get("/resource_providers")["resource_providers"]:
+    for host in HOSTS:
+        (provider,) = placement.get(f"/resource_providers?name={host}")["resource_providers"]
         path = f"/resource_providers/{provider['uuid']}/inventories/DISK_GB"
         wait_long(lambda path=path: placement.get(path)["total"] == total)
 
