@@ -13,7 +13,8 @@ from kilonova.bus.guest import Disk, Share
 from kilonova.virt import conformance
 from kilonova.virt.driver import ShareFailed, Shares
 from kilonova.virt.libvirt.host.hypervisor import run_locally
-from kilonova.virt.libvirt.storage import shared_connections, shares, volumes
+from kilonova.virt.libvirt.privileged import as_root
+from kilonova.virt.libvirt.storage import shares, volumes
 from tests.guests.conformance_harness import harness_for_rule
 from tests.guests.system.harnesses import system_hosts
 
@@ -26,7 +27,7 @@ def with_tmpfs(argv: Sequence[str]) -> str:
 
 
 def test_an_export_is_mounted_while_any_guest_needs_it(qemu_cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_connections, "run_locally", with_tmpfs)
+    monkeypatch.setattr(as_root, "run_locally", with_tmpfs)
     with system_hosts(qemu_cache, shared=False) as hosts, closing(hosts.driver()) as driver:
         (rule,) = (rule for rule in conformance.RULES if rule.protocol == Shares)
         rule.check(replace(harness_for_rule(rule, hosts, driver), share=SHARE))
