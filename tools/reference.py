@@ -55,6 +55,7 @@ SERVICES = (
     ("Identity (embedded)", "/identity", "kilonova.embedded.identity.app"),
     ("Images (embedded)", "/image", "kilonova.embedded.images.app"),
     ("Network (embedded)", "/networking", "kilonova.embedded.network.app"),
+    ("Load balancers (embedded)", "/load-balancer", "kilonova.embedded.network.load_balancer.app"),
     ("Volumes (embedded)", "/volume", "kilonova.embedded.volumes.app"),
 )
 """Title, URL prefix, and the module that lists the served operations in OPS and the unsupported ones in NOT_SERVED."""

@@ -1,4 +1,4 @@
-"""Error response bodies of the embedded services, in the formats of Keystone, Glance, Neutron and Cinder.
+"""Error response bodies of the embedded services, in the formats of Keystone, Glance, Neutron, Cinder and Octavia.
 
 The formats are generic: this module does not refer to any specific error class.
 """
@@ -70,6 +70,10 @@ def _render_cinder_error(status: int, text: str, error: KilonovaError | None) ->
     return {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
 
 
+def _render_octavia_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
+    return {"faultcode": "Client" if status < 500 else "Server", "faultstring": text, "debuginfo": None}
+
+
 IDENTITY = EmbeddedErrorFormat(_render_keystone_error)
 IMAGES = EmbeddedErrorFormat(
     _render_glance_error,
@@ -80,4 +84,5 @@ IMAGES = EmbeddedErrorFormat(
     ),
 )
 NETWORK = EmbeddedErrorFormat(_render_neutron_error)
+LOAD_BALANCER = EmbeddedErrorFormat(_render_octavia_error)
 VOLUMES = EmbeddedErrorFormat(_render_cinder_error)

@@ -35,6 +35,7 @@ from kilonova.embedded.images.quotas import DEFAULTS as IMAGE_LIMITS
 from kilonova.embedded.network import app as network
 from kilonova.embedded.network import quotas as network_quotas
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
+from kilonova.embedded.network.load_balancer import app as load_balancer
 from kilonova.embedded.network.topology import bootstrap as bootstrap_network
 from kilonova.embedded.resource.project_limits import DEFAULT_CLASS, UNLIMITED
 from kilonova.embedded.volumes import app as volumes
@@ -227,6 +228,8 @@ class EmbeddedServices:
         if "network" in self.settings.services:
             net, bandwidth = self._create_network_app(clients, compute_url, admin, demo)
             apps["networking"] = self.build_middleware("network")(net)
+            balancers = load_balancer.make_app(net.api, self._identity.url)
+            apps["load-balancer"] = self.build_middleware("load-balancer")(balancers)
             parts += [net, bandwidth]
         if "volumes" in self.settings.services:
             disks = self._create_volume_app(clients.images, compute_url)

@@ -77,6 +77,20 @@ def test_users_see_what_they_had(old: Opened) -> None:
     assert_seen(old.demo, old.expected, changed=set(old.expected["work"].values()))
 
 
+def test_the_load_balancer_service_is_added(old: Opened) -> None:
+    assert_has_load_balancers(old.demo)
+
+
+def assert_has_load_balancers(demo: ComputeClient) -> None:
+    catalogue = demo.get("/v3/auth/catalog", service="/identity")["catalog"]
+    (service,) = (one for one in catalogue if one["type"] == "load-balancer")
+    assert service["endpoints"][0]["url"].endswith("/load-balancer")
+    network = demo.get("/networks?name=private", service=NETWORK)["networks"][0]["id"]
+    body = {"loadbalancer": {"vip_network_id": network}}
+    made = demo.ok("POST", "/v2/lbaas/loadbalancers", body, service="/load-balancer")["loadbalancer"]
+    demo.ok("DELETE", f"/v2/lbaas/loadbalancers/{made['id']}", service="/load-balancer")
+
+
 def assert_seen(demo: ComputeClient, expected: dict[str, Any], changed: Set[str] = frozenset()) -> None:
     now = seen(demo)
     for kind, before in expected["seen"].items():
@@ -156,6 +170,7 @@ def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, c
     with up(state, signal.SIGTERM):
         assert main(["snapshot", "restore", SNAPSHOT, "--state-dir", str(state)]) == 0
         assert_seen(people(state)[1], expected)
+        assert_has_load_balancers(people(state)[1])
         assert main(["calls", "replay", str(tmp_path / "calls.json"), "--state-dir", str(state)]) == 0
     capsys.readouterr()
     assert main(["replay", str(tmp_path / "scheduling.json")]) == 0

@@ -27,6 +27,7 @@ _SERVICES: Final = {  # by option: service type and an example
     "placement": ("placement", "http://controller:8778"),
     "image": ("image", "http://controller:8780/image"),
     "network": ("network", "http://controller:8780/networking"),
+    "load-balancer": ("load-balancer", "http://controller:8780/load-balancer"),
     "volume": ("block-storage", "http://controller:8780/volume/v3"),
 }
 _PROGRESS_INTERVAL: Final = 5.0

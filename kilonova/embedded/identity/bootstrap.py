@@ -53,6 +53,7 @@ CATALOGUE = (
     ("compute", "nova", "/compute/v2.1"),
     ("image", "glance", "/image"),
     ("network", "neutron", "/networking"),
+    ("load-balancer", "octavia", "/load-balancer"),
     ("volumev3", "cinderv3", "/volume/v3"),
     ("block-storage", "cinder", "/volume/v3"),
     ("placement", "placement", "/placement"),

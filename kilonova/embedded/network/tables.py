@@ -13,10 +13,12 @@ import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Rows
 from kilonova.embedded.list_queries import index_for_lists
+from kilonova.embedded.network.load_balancer import tables as load_balancer
 from kilonova.embedded.project_usage import ONE, ProjectUsage, define_usage_table
 from kilonova.sql.types import Json, Timestamp, Uuid
 
-METADATA = sa.MetaData()
+METADATA = load_balancer.METADATA
+"""The schema of the database, which also has the tables of the load balancer service."""
 
 
 def _flag(name: str, default: bool = False) -> sa.Column[Any]:

@@ -126,18 +126,11 @@ def update(caller: Caller, resource: Resource, key: str, body: Any, given: Row =
     given: extra column values computed by the service. Raises NotFound, Forbidden or any validation error of the
     resource.
     """
-    conventions = resource.conventions
     requested: Row = {}
 
     def work(c: Connection) -> Row:
-        row = fetch(c, caller, resource, key, lock=True)
-        conventions.may_change(caller, resource, row)
-        changes = conventions.accept(resource, caller, body, "update") | given
-        if "extra" in resource.columns:  # preserve keys that the request omits
-            changes["extra"] = row["extra"] | changes["extra"]
-        resource.update(c, caller, row, changes)
+        row, changes = _prepare_update(c, caller, resource, key, body, given)
         requested.update(row | changes)
-        changes |= {"updated_at": clock.utcnow(), "revision_number": row.get("revision_number", 0) + 1}
         resource.rows.update(c, key, resource.filter_columns(changes))
         row |= changes
         resource.derive(c, [row])
@@ -147,6 +140,25 @@ def update(caller: Caller, resource: Resource, key: str, body: Any, given: Row =
         return commit(caller, work)
     except Duplicate as error:
         raise _build_duplicate_error(caller, resource, [requested], key) from error
+
+
+def update_internal(c: Connection, caller: Caller, resource: Resource, key: str, body: Row) -> None:
+    """Update a resource on the service's own behalf, in the caller's transaction."""
+    _, changes = _prepare_update(c, caller, resource, key, body, _NONE)
+    resource.rows.update(c, key, resource.filter_columns(changes))
+
+
+def _prepare_update(
+    c: Connection, caller: Caller, resource: Resource, key: str, body: Any, given: Row
+) -> tuple[Row, Row]:
+    """Lock a resource, check the request and run the update hook; return the old row and the changes to store."""
+    row = fetch(c, caller, resource, key, lock=True)
+    resource.conventions.may_change(caller, resource, row)
+    changes = resource.conventions.accept(resource, caller, body, "update") | given
+    if "extra" in resource.columns:  # preserve keys that the request omits
+        changes["extra"] = row["extra"] | changes["extra"]
+    resource.update(c, caller, row, changes)
+    return row, changes | {"updated_at": clock.utcnow(), "revision_number": row.get("revision_number", 0) + 1}
 
 
 def delete(caller: Caller, resource: Resource, key: str) -> None:

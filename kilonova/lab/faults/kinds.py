@@ -8,7 +8,7 @@ from typing import Any, Final, Literal
 
 from kilonova.bus.calls import COMMANDS
 
-SERVICES: Final = ("compute", "network", "volume", "image", "identity", "placement", "scheduler")
+SERVICES: Final = ("compute", "network", "volume", "image", "identity", "placement", "scheduler", "load-balancer")
 CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}
 """The commands to agents, and the names by which faults select them."""
 INTERFACE_CALL: Final = "interface"

@@ -17,6 +17,7 @@ from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.images import app as images
 from kilonova.embedded.network import app as network
+from kilonova.embedded.network.load_balancer import app as load_balancer
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.noauth import is_loopback
 from kilonova.http.request_log import with_request_log
@@ -41,6 +42,7 @@ _OPERATIONS: Final[Operations] = {
     "identity": identity.OPS,
     "placement": placement.OPS,
     "scheduler": scheduler.OPS,
+    "load-balancer": load_balancer.OPS,
 }
 
 

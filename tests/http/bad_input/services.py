@@ -85,6 +85,10 @@ TARGETS = (
         lambda document: str(document["NeutronError"]["message"]),
     ),
     Target(
+        "load-balancer", "/load-balancer", "kilonova.embedded.network.load_balancer.app", (None,),
+        lambda document: str(document["faultstring"]),
+    ),
+    Target(
         "volume", "/volume", "kilonova.embedded.volumes.app", _get_boundary_versions(volumes.VERSIONS)[-1:],
         _get_compute_error_message,
     ),
