@@ -64,7 +64,8 @@ def run(arguments: argparse.Namespace) -> int:
     accounts = KeystoneBootstrap(login.session, login.auth_url, region, arguments.domain)
     _wait_for_identity(accounts, arguments.wait)
     urls = {
-        kind: _group_urls_by_interface(getattr(arguments, f"{option}_url")) for option, (kind, _) in _SERVICES.items()
+        kind: _group_urls_by_interface(getattr(arguments, f"{option}_url".replace("-", "_")))
+        for option, (kind, _) in _SERVICES.items()
     }
     password = arguments.service_password or os.environ.get(PASSWORD_VARIABLE) or None
     for result in accounts.ensure(password, urls):
