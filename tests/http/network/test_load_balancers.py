@@ -177,7 +177,7 @@ def test_l7_policies_are_numbered_without_gaps(lb, tree):
 
 
 def test_lists_filter_and_page(lb, tree, subnet):
-    lb.make("/loadbalancers", name="db", vip_subnet_id=subnet["id"], tags=["x"])
+    assert lb.make("/loadbalancers", name="db", vip_subnet_id=subnet["id"], tags=["y", "x"])["tags"] == ["x", "y"]
     assert lb.names("/loadbalancers?tags=x") == lb.names("/loadbalancers?name=db&provisioning_status=ACTIVE") == ["db"]
     assert lb.names("/loadbalancers?provisioning_status=ERROR") == lb.names(f"/pools?listener_id={UNKNOWN}") == []
     assert len(lb.names(f"/listeners?load_balancer_id={tree['lb']}")) == 1

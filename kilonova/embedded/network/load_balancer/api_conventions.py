@@ -188,7 +188,7 @@ _COMMON: Final = (
     Attribute("operating_status", column=""),
     Attribute("created_at", get=_build_time_getter("created_at")),
     Attribute("updated_at", get=_build_time_getter("updated_at")),
-    Attribute("tags", field_types.List(TEXT, merge=True), []),
+    Attribute("tags", field_types.List(TEXT, merge=True), [], get=lambda row, req: sorted(row["tags"])),
 )
 
 
