@@ -60,17 +60,19 @@ class StateWriteFailed(Unavailable):
     code, message = "state_not_written", "Kilonova cannot write to {path}: {reason}. Nothing was changed."
 
 
-class CloudSnapshot(msgspec.Struct, frozen=True):
+class CloudSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     """The manifest of a cloud snapshot, stored as snapshot.json.
 
     program: the Kilonova version that saved it.
     files: sizes in bytes by relative path.
+    used: the bytes that they take on disk, which is less for sparse files. It is measured when the manifest is read.
     """
 
     name: str
     created_at: str
     program: str
     files: dict[str, int]
+    used: int = 0
 
 
 class StartHistory(msgspec.Struct, frozen=True):
@@ -155,7 +157,7 @@ class StateFiles:
                 target.rename(self._snapshots / _REPLACED / name)
             draft.rename(target)
             self._sync(self._snapshots)
-        return snapshot
+        return self._read_manifest(name)
 
     def delete(self, name: str) -> None:
         """Delete a snapshot; this works on a full disk. Raises SnapshotNotFound."""
@@ -185,10 +187,13 @@ class StateFiles:
 
     def _read_manifest(self, name: str) -> CloudSnapshot:
         try:
-            manifest = msgspec.json.decode((self._get_snapshot_dir(name) / _MANIFEST).read_bytes(), type=CloudSnapshot)
+            manifest = msgspec.json.decode(
+                ((folder := self._get_snapshot_dir(name)) / _MANIFEST).read_bytes(), type=CloudSnapshot
+            )
+            used = sum(path.lstat().st_blocks * 512 for path in folder.rglob("*") if path.is_file())
         except (OSError, msgspec.DecodeError) as error:
             raise SnapshotUnusable(name=name, reason=f"its file {_MANIFEST} cannot be read") from error
-        return msgspec.structs.replace(manifest, name=name)
+        return msgspec.structs.replace(manifest, name=name, used=used)
 
     # -- replacing the state
 

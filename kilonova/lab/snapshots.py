@@ -32,7 +32,7 @@ def delete(req: LabRequest) -> None:
 
 
 def _to_view(snapshot: CloudSnapshot) -> dict[str, Any]:
-    return {"name": snapshot.name, "created_at": snapshot.created_at, "size": sum(snapshot.files.values())}
+    return {"name": snapshot.name, "created_at": snapshot.created_at, "size": snapshot.used}
 
 
 _NEW: Final = Obj(Field("name", Str(), required=True), Field("replace", BOOL))

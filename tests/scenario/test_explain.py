@@ -325,7 +325,7 @@ def test_the_error_for_a_non_administrator_names_the_credentials_to_use(
         (("simulate", "--server", "00000000-0000-4000-8000-000000000000"), "there is no such server"),
         (("simulate", "--spec", "/nosuch"), "/nosuch cannot be used: no such file or directory."),
         (("explain", "00000000-0000-4000-8000-000000000000"), "No scheduling decision about"),
-        (("explain", "a/../b?c"), "No scheduling decision about"),
+        (("explain", "a/../b?c"), "There is no server with the name a/../b?c."),
         (("explain", "9" * 40), "No scheduling decision about"),
         (("capacity",), "--flavor, --server or --spec"),
         (("record", "/nosuch/file"), "cannot be used"),

@@ -1,6 +1,6 @@
-"""`kilonova status`: prints the state and the URL of the cloud in a state directory.
+"""`kilonova status`: prints the state, the URL and the problems of the cloud in a state directory.
 
-Exit code 0 if the cloud is ready, 3 if it is stopped, 1 otherwise.
+Exit code 0 if the cloud is ready, even with problems, 3 if it is stopped, 1 otherwise.
 """
 
 from __future__ import annotations
@@ -10,9 +10,12 @@ import json
 from pathlib import Path
 from typing import Any
 
-from kilonova.cmd.support import qemu_guests, state_dir
+from kilonova.cmd.support import cloud_problems, qemu_guests, state_dir
 from kilonova.cmd.support.cloud_process import CloudProcess, read_state
 from kilonova.core.errors import KilonovaError
+from kilonova.core.escaping import to_printable
+
+_LISTS = ("forwards", "problems")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -35,6 +38,8 @@ def run(arguments: argparse.Namespace) -> int:
         **{name: value for name, value in cloud.health.items() if name not in ("status", "hosts")},
         "state_dir": str(path),
     }
+    if cloud.state == "ready":
+        facts["problems"] = cloud_problems.find(path)
     if qemu_guests.are_enabled(path):
         facts |= {
             "guests": qemu_guests.count_running(path),
@@ -74,10 +79,11 @@ def _format_port_forward(address: str, port: int, server: str, name: str | None,
 
 def _format_table(facts: dict[str, Any]) -> str:
     rows = [
-        (name.replace("_", " "), value) for name, value in facts.items() if value is not None and name != "forwards"
+        (name.replace("_", " "), value) for name, value in facts.items() if value is not None and name not in _LISTS
     ]
     rows += [("floating IP", _format_port_forward(**forward)) for forward in facts.get("forwards", ())]
-    return "\n".join(f"{name:<12} {value}" for name, value in rows)
+    rows += cloud_problems.to_rows(facts["problems"]) if "problems" in facts else []
+    return "\n".join(f"{name:<12} {to_printable(str(value))}" for name, value in rows)
 
 
 def _get_exit_code(cloud: CloudProcess) -> int:

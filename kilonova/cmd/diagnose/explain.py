@@ -20,7 +20,7 @@ from kilonova.core.escaping import to_url_segment
 class DecisionNotFound(NotFound):
     code = "no_decision"
     message = (
-        "No scheduling decision about {reference} was found. Check the name or id. Old decisions expire, and a "
+        "No scheduling decision about {reference} was found. Check the id. Old decisions expire, and a "
         "request that the API rejected, for example because of a quota, never reaches the scheduler."
     )
 
@@ -60,10 +60,7 @@ def _resolve_reference(arguments: argparse.Namespace) -> str:
     reference = str(arguments.reference)
     if reference.isdigit() or ids.is_uuid_like(reference) or ids.is_request_id(reference):
         return reference
-    server = server_names.find_id(arguments, reference)
-    if server is None:
-        raise DecisionNotFound(reference=reference)
-    return server
+    return server_names.resolve(arguments, reference)
 
 
 def _fetch_decision(arguments: argparse.Namespace, path: str) -> Any:

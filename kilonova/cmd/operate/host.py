@@ -10,10 +10,11 @@ import json
 import sys
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import api_clients, table_output
+from kilonova.cmd.support import api_clients, cloud_problems, table_output
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.escaping import to_url_segment
@@ -26,7 +27,7 @@ _START_COMMANDS: Final = {
     "restore": "enable the host and bring back the servers that were drained from it",
 }
 _CONTROL_COMMANDS: Final = {
-    "status": "show the host's last drain or restore",
+    "status": "show the host's last drain or restore; without a host, list all hosts",
     "pause": "start no more moves until `resume`; running moves finish",
     "resume": "continue a paused drain or restore",
     "cancel": "end a drain or restore after the running moves have finished",
@@ -41,7 +42,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
     for name, text in (_START_COMMANDS | _CONTROL_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-        child.add_argument("host", metavar="HOST", help="the host's name in `openstack compute service list`")
+        count = "?" if name == "status" else None
+        child.add_argument("host", metavar="HOST", nargs=count, help="the host's name in `kilonova host status`")
         child.set_defaults(plan=False, kind=name, wait=name not in ("status", "pause"))
         if name == "drain":
             child.add_argument("--plan", action="store_true", help="show where each server would go, and move nothing")
@@ -64,6 +66,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Start, control or show the host's drain or restore, and print the status of each server."""
     call = partial(_call, api_clients.create_scheduler_client(arguments))
+    if arguments.host is None:
+        return _list_hosts(arguments, call)
     path = f"/hosts/{to_url_segment(arguments.host)}"
     if arguments.plan:
         return _show_plan(call("GET", f"{path}/drain-plan?kind={arguments.kind}")["servers"], arguments.format)
@@ -83,6 +87,24 @@ def run(arguments: argparse.Namespace) -> int:
         member["status"] == "stays" for member in batch["servers"]
     )
     return int(arguments.do not in ("pause", "cancel") and incomplete)
+
+
+def _list_hosts(arguments: argparse.Namespace, call: Callable[[str, str], Document]) -> int:
+    """Print each host's state and, if it is disabled, its last drain or restore."""
+
+    def describe_batch(service: Document) -> str | None:
+        with suppress(Invalid):  # it has had none
+            if service["status"] == "disabled":
+                batch = call("GET", f"/hosts/{to_url_segment(service['host'])}/batch")["batch"]
+                return f"{batch['kind']}: {batch['status']}"
+        return None
+
+    rows = [
+        (*(service[name] for name in ("host", "zone", "state", "status", "disabled_reason")), describe_batch(service))
+        for service in cloud_problems.list_compute_services(arguments)
+    ]
+    table_output.show(("Host", "Zone", "State", "Status", "Reason", "Drain"), rows, arguments.format)
+    return 0
 
 
 def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:

@@ -37,6 +37,17 @@ def _version(directory: Path) -> int:
     return int(image.name)
 
 
+def test_the_size_of_a_snapshot_is_the_space_that_it_takes(tmp_path: Path) -> None:
+    _write(tmp_path, 1)
+    with (tmp_path / "images/1").open("wb") as sparse:
+        sparse.write(os.urandom(2**20))
+        sparse.truncate(2**30)
+    files = StateFiles(tmp_path)
+    saved = files.save("a", replace=False)
+    assert 2**20 <= saved.used < 2**21 < saved.files["images/1"]
+    assert files.list_snapshots() == [saved]
+
+
 def _remains(directory: Path, work: Callable[[], object]) -> list[Path]:
     """Return the directories that a kill before each rename or removal would leave, after start-up recovery."""
     copies: list[Path] = []
