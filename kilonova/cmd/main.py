@@ -37,6 +37,7 @@ GROUPS = (
         "page": "open the cloud's web UI as its administrator",
         "status": "show whether the cloud is running, and its address",
         "down": "stop the cloud and keep its data",
+        "cloud-file": "write a file for `up --cloud-file` from any OpenStack cloud",
         "backup": "copy the cloud to a directory, even while it runs",
         "restore": "create a cloud from a backup",
     }),

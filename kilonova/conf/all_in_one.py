@@ -8,8 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kilonova.core import ids
+
+if TYPE_CHECKING:
+    from kilonova.conf.cloud_file import CloudFile
 
 DEFAULT_HOST = "127.0.0.1"
 DEFAULT_PORT = 8774
@@ -70,6 +74,8 @@ class AllInOneSettings:
     seed: makes ids and random choices repeatable.
     prefix: the URL path of a test (lab) cloud that shares a process with others.
     temporary: discard the state when the process ends, as for such a cloud.
+
+    cloud_file: applied to a new or reset cloud and, with `apply_cloud_file`, at this start in any case.
     """
 
     host: str
@@ -87,6 +93,13 @@ class AllInOneSettings:
     prefix: str = ""
     temporary: bool = False
     use_qemu: bool = False
+    cloud_file: CloudFile | None = None
+    apply_cloud_file: bool = False
+
+    @property
+    def project(self) -> str:
+        """The project in which the user demo works."""
+        return self.cloud_file.project if self.cloud_file else "demo"
 
     @property
     def database_dir(self) -> Path:

@@ -10,10 +10,12 @@ from kilonova.conf.all_in_one import Secrets
 REGION: Final = "RegionOne"
 
 
-def build_client_entries(base_url: str, secrets: Secrets, authority: Path | None) -> dict[str, dict[str, Any]]:
+def build_client_entries(
+    base_url: str, secrets: Secrets, authority: Path | None, project: str = "demo"
+) -> dict[str, dict[str, Any]]:
     """Return the `clouds.yaml` entries for demo, alt_demo, admin and system_admin.
 
-    authority: the CA certificate that clients must trust.
+    authority: the CA certificate that clients must trust. project: the one in which demo works.
     """
     auth_url, trusted = f"{base_url}/identity", {"cacert": str(authority)} if authority else {}
 
@@ -23,7 +25,7 @@ def build_client_entries(base_url: str, secrets: Secrets, authority: Path | None
         return {"auth": auth | scope, "region_name": REGION, "identity_api_version": "3", **trusted}
 
     return {
-        "demo": entry("demo", secrets.demo_password),
+        "demo": entry("demo", secrets.demo_password, project_name=project, project_domain_id="default"),
         "alt_demo": entry("alt_demo", secrets.alt_demo_password),
         "admin": entry("admin", secrets.admin_password),
         "system_admin": entry("admin", secrets.admin_password, system_scope="all"),

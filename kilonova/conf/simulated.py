@@ -7,6 +7,11 @@ from oslo_config import cfg
 OPTS = (
     cfg.IntOpt("hosts", default=1, min=1, help="Number of simulated hypervisors in one agent process."),
     cfg.StrOpt("host_prefix", default="sim-", help="Prefix of simulated host names, which end in a four-digit number."),
+    cfg.ListOpt(
+        "named_hosts", default=[],
+        help="Simulated hosts as name or name:vcpus:memory_mb:local_gb, in place of the numbered ones. An empty size "
+        "stands for the option of that name.",
+    ),
     cfg.IntOpt("vcpus", default=32, min=1, help="Number of CPUs of each simulated host."),
     cfg.IntOpt("memory_mb", default=196608, min=1, help="Memory of each simulated host in MiB."),
     cfg.IntOpt("local_gb", default=4096, min=1, help="Disk size of each simulated host in GiB."),

@@ -7,10 +7,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.lab.snapshot_files import CloudSnapshot
+
+if TYPE_CHECKING:
+    from kilonova.conf.cloud_file import CloudFile
 
 
 class CloudState(Protocol):
@@ -39,7 +42,7 @@ class LabCloud:
 class CloudManager(Protocol):
     """Operations that create, list and delete the lab clouds of the process."""
 
-    def create(self, hosts: int, seed: int | None) -> LabCloud: ...
+    def create(self, hosts: int, seed: int | None, file: CloudFile | None = None) -> LabCloud: ...
 
     def list_all(self) -> list[LabCloud]: ...
 

@@ -13,6 +13,8 @@ from kilonova.http.operation import Op
 from kilonova.lab.lab_context import LabRequest
 from kilonova.lab.reset_and_snapshot_protocols import CloudManager, LabCloud
 
+_MAX_HOSTS: Final = 1000
+
 
 class NotMainCloud(Conflict):
     code, message = "not_main_cloud", "This is a lab cloud. Only the main cloud creates, lists and deletes lab clouds."
@@ -20,7 +22,15 @@ class NotMainCloud(Conflict):
 
 def create(req: LabRequest) -> dict[str, Any]:
     options = (req.body or {}).get("cloud", {})
-    return {"cloud": _to_view(_get_cloud_manager(req).create(options.get("hosts", DEFAULT_HOSTS), options.get("seed")))}
+    hosts, file = options.get("hosts", DEFAULT_HOSTS), None
+    if "cloud_file" in options:
+        from kilonova.conf import cloud_file
+
+        file = cloud_file.parse(**options["cloud_file"])
+        hosts = file.count_hosts(options.get("hosts"), DEFAULT_HOSTS)
+        if hosts > _MAX_HOSTS:
+            raise file.fail(file.declared, f"a lab cloud has at most {_MAX_HOSTS} hosts", "hosts")
+    return {"cloud": _to_view(_get_cloud_manager(req).create(hosts, options.get("seed"), file))}
 
 
 def index(req: LabRequest) -> dict[str, Any]:
@@ -50,12 +60,13 @@ def _to_view(cloud: LabCloud) -> dict[str, Any]:
         "hosts": settings.hosts,
         "seed": settings.seed,
         "created_at": clock.iso_z(cloud.created_at),
-        "credentials": build_client_entries(settings.base_url, settings.secrets, authority),
+        "credentials": build_client_entries(settings.base_url, settings.secrets, authority, settings.project),
     }
 
 
-_OPTIONS: Final = (Field("hosts", Int(1, 1000)), Field("seed", Int(0, MAX_SEED, null=True)))
-_NEW: Final = AnyOf(Obj(Field("cloud", Obj(*_OPTIONS))), Null)
+_OPTIONS: Final = (Field("hosts", Int(1, _MAX_HOSTS)), Field("seed", Int(0, MAX_SEED, null=True)))
+_FILE: Final = Obj(Field("name", Str(1, 4096), required=True), Field("text", Str(), required=True))
+_NEW: Final = AnyOf(Obj(Field("cloud", Obj(*_OPTIONS, Field("cloud_file", _FILE)))), Null)
 _SHOWN: Final = Obj(
     *(Field(name, Str()) for name in ("id", "url", "created_at")),
     *_OPTIONS,

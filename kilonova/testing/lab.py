@@ -15,7 +15,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 from kilonova.cmd.cloud import env
 from kilonova.cmd.support import client_files
-from kilonova.core import clock
+from kilonova.core import clock, text_files
 from kilonova.core.escaping import to_url_segment
 
 if TYPE_CHECKING:
@@ -85,8 +85,13 @@ class Lab:
     def new_cloud(self, **options: Any) -> Iterator[Lab]:
         """Create an extra test cloud in the process that runs this cloud, and delete it at the end of the block.
 
-        options: `hosts` and `seed`.
+        options: `hosts`, `seed`, and `cloud_file`, which is a path. Raises LabError for a mistake in that file.
         """
+        if (path := options.pop("cloud_file", None)) is not None:
+            try:
+                options["cloud_file"] = {"name": str(path), "text": text_files.read_text(path)}
+            except text_files.FileInvalid as error:
+                raise LabError(str(error)) from None
         cloud = self.call("POST", "/clouds", {"cloud": options})["cloud"]
         try:
             yield Lab(cloud["url"], cloud["credentials"])
@@ -98,9 +103,19 @@ class Lab:
 
         Raises LabError on an error status.
         """
+        return _send(method, f"{self.url}/lab{path}", body, self._get_token_header())[1]
+
+    def inspect(self, path: str) -> Any:
+        """Send a GET for any path of the cloud as administrator, exempt from faults, and return the response body.
+
+        Raises LabError on an error status.
+        """
+        return _send("GET", self.url + path, None, self._get_token_header() | _UNRECORDED_HEADERS)[1]
+
+    def _get_token_header(self) -> dict[str, str]:
         if clock.monotonic() >= self._token_until:
             self._token, self._token_until = self._log_in(), clock.monotonic() + _TOKEN_SECONDS
-        return _send(method, f"{self.url}/lab{path}", body, {"X-Auth-Token": self._token})[1]
+        return {"X-Auth-Token": self._token}
 
     def _get_credentials(self, user: str) -> dict[str, Any]:
         if user not in self.credentials:

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from kilonova.cmd.main import script
+from kilonova.cmd.support.credentials import DEMO, read_entry
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.clouds_yaml import build_client_entries
 from kilonova.core.concurrency import threads
@@ -47,7 +48,8 @@ def main_cloud(state_dir: Path) -> Lab:
     """Return a `Lab` client for the `kilonova up` process that is running in a state directory."""
     url = json.loads((state_dir / "process.json").read_bytes())["url"]
     secrets = Secrets(**json.loads((state_dir / "secrets.json").read_bytes()))
-    return Lab(url, build_client_entries(url, secrets, None))
+    project = read_entry(state_dir, DEMO)["auth"]["project_name"]
+    return Lab(url, build_client_entries(url, secrets, None, project))
 
 
 def _end_with_parent() -> None:

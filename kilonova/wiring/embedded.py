@@ -77,6 +77,9 @@ class EmbeddedSettings:
     meters: Meters = OFF
     direct: bool = False
     starter_images: bool = True
+    declared_images: frozenset[str] = frozenset()
+    """The names of a cloud file's images, which take the place of starter images."""
+    starter_networks: bool = True
     cheap_hashes: bool = False
     has_dataplane: bool = False
     """Whether a data plane implements the networks for QEMU guests (see `NetworkContext`)."""
@@ -259,7 +262,7 @@ class EmbeddedServices:
             lambda project: identity.get_limits(project, region),  # not with a token that may have expired
         )
         if self.settings.starter_images:
-            bootstrap_images(context, owner=owner)
+            bootstrap_images(context, owner=owner, omit=self.settings.declared_images)
         app: WsgiApp = images.make_app(context, self._identity.url)
         return app
 
@@ -278,13 +281,9 @@ class EmbeddedServices:
             has_dataplane=self.settings.has_dataplane,
         )
         self.network = net.api
-        bootstrap_network(
-            database,
-            admin_project=admin,
-            demo_project=demo,
-            private_cidr=self.settings.private_cidr,
-            public_cidr=self.settings.public_cidr,
-        )
+        if self.settings.starter_networks:
+            ranges = {"private_cidr": self.settings.private_cidr, "public_cidr": self.settings.public_cidr}
+            bootstrap_network(database, admin_project=admin, demo_project=demo, **ranges)
         return net, bandwidth
 
     def _create_volume_app(self, image_client: HttpImages, compute_url: str) -> AppWithEvents:

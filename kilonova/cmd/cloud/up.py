@@ -15,14 +15,15 @@ import resource
 import shlex
 import signal
 import socket
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
-from ipaddress import IPv4Network, ip_network
+from ipaddress import ip_network
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import certificate, qemu_guests, state_dir
+from kilonova.cmd.support import certificate, qemu_guests, state_dir, up_option_types
 from kilonova.cmd.support.banner import build_banner
 from kilonova.cmd.support.client_files import write_client_files
 from kilonova.cmd.support.detach import run_in_background
@@ -36,17 +37,18 @@ from kilonova.conf.all_in_one import (
     DEFAULT_PUBLIC_CIDR,
     LOOPBACK_PUBLIC_CIDR,
     MAX_QEMU_HOSTS,
-    MAX_SEED,
     QEMU,
     SIMULATED,
     AllInOneSettings,
+    Secrets,
 )
 from kilonova.conf.errors import ConfigError
-from kilonova.core import clock, errors, log
+from kilonova.core import clock, errors, ids, log
 from kilonova.core.concurrency import run_token, threads
 from kilonova.http.server.sockets import get_systemd_port
 
 if TYPE_CHECKING:
+    from kilonova.conf.cloud_file import CloudFile
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
@@ -101,7 +103,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--host", default=DEFAULT_HOST, metavar="ADDRESS", help="address to listen on (default %(default)s)")
     add(
         "--port",
-        type=_parse_port,
+        type=up_option_types.parse_port,
         default=DEFAULT_PORT,
         help="port to listen on; 0 takes a free one (default %(default)s)",
     )
@@ -110,18 +112,25 @@ def configure(parser: argparse.ArgumentParser) -> None:
     text = "kind of guests: qemu runs real virtual machines, without root; first start only (default simulated)"
     add("--guests", choices=(SIMULATED, QEMU), help=text)
     text = f"number of hypervisors (default: as last time, or {DEFAULT_HOSTS}; with QEMU guests 1)"
-    add("--hosts", type=_parse_host_count, metavar="N", help=text)
+    add("--hosts", type=up_option_types.parse_host_count, metavar="N", help=text)
     public = f"{DEFAULT_PUBLIC_CIDR}; with QEMU guests {LOOPBACK_PUBLIC_CIDR}"
     for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", public)):
         text = f"address range of the {name} network; first start only (default {default})"
-        add(f"--{name}-cidr", type=_parse_network, metavar="CIDR", help=text)
-    add("--admin-password", type=_parse_password, metavar="TEXT", help="set the password of admin (default: generated)")
+        add(f"--{name}-cidr", type=up_option_types.parse_network, metavar="CIDR", help=text)
+    add(
+        "--admin-password",
+        type=up_option_types.parse_password,
+        metavar="TEXT",
+        help="set the password of admin (default: generated)",
+    )
     add(
         "--seed",
-        type=_parse_seed,
+        type=up_option_types.parse_seed,
         metavar="N",
         help="random seed: the same requests then give the same ids, server passwords and hosts",
     )
+    text = "YAML file with the cloud's hosts, zones, flavors, images, networks, projects and quotas"
+    add("--cloud-file", type=Path, metavar="FILE", help=text)
     add("--fresh", action="store_true", help="erase the cloud in the state directory and start a new one")
     add("--detach", action="store_true", help="run in the background; return when the cloud is ready")
     add(
@@ -144,11 +153,14 @@ def run(arguments: argparse.Namespace) -> int:
     port = get_systemd_port() or _find_free_port(arguments.host, arguments.port)
     path = state_dir.get_path(arguments)
     _check_guests(arguments, path)
+    file = _read_cloud_file(arguments, path)
 
     def serve(become_ready: Callable[[], None]) -> int:
         os.umask(0o077)  # databases and logs are for their owner only
+        if file and arguments.cloud_file:
+            _try_cloud_file(arguments, file, path, config_files)
         with state_dir.acquire(path, fresh=arguments.fresh) as directory:
-            settings = _build_settings(arguments, directory, port, config_files)
+            settings = _build_settings(arguments, directory, port, config_files, file)
             served_certificate = (
                 certificate.ensure_generated(path / "tls", arguments.host) if arguments.tls else own_certificate
             )
@@ -189,12 +201,56 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
     qemu_prerequisites.require(path)
 
 
+def _read_cloud_file(arguments: argparse.Namespace, path: Path) -> CloudFile | None:
+    """Return the cloud file of the command line, or else the one that the cloud got last. Raises CloudFileInvalid."""
+    stored = None if arguments.fresh else state_dir.read_stored_state(path).get("cloud_file")
+    if not (arguments.cloud_file or stored):
+        return None
+    from kilonova.conf import cloud_file
+
+    if arguments.cloud_file or stored is None:
+        return cloud_file.read(arguments.cloud_file)
+    return cloud_file.parse(stored["name"], stored["text"])
+
+
+def _try_cloud_file(arguments: argparse.Namespace, file: CloudFile, path: Path, config_files: tuple[Path, ...]) -> None:
+    """Apply the file to a temporary cloud, so that a value which a service refuses leaves the real one untouched."""
+    from kilonova.wiring.standalone.up_process import try_cloud_file
+
+    stored = {} if arguments.fresh else state_dir.read_stored_state(path)
+    use_qemu = stored.get("guests", arguments.guests) == QEMU
+    if use_qemu and file.hosts:
+        raise file.fail(file.declared, "hosts with QEMU guests cannot be declared: use --hosts", "hosts")
+    options = _choose_options(arguments, stored, file)
+    secrets = Secrets(*(ids.new_password() for _ in range(4)))
+    with tempfile.TemporaryDirectory(prefix="kilonova-") as folder:
+        settings = AllInOneSettings(
+            DEFAULT_HOST,
+            DEFAULT_PORT,
+            Path(folder),
+            **options,
+            secrets=secrets,
+            config_files=config_files,
+            cloud_file=file,
+        )
+        logging.disable()  # the real start reports the same warnings
+        try:
+            with _translate_start_errors(settings):
+                try_cloud_file(settings)
+        finally:
+            logging.disable(logging.NOTSET)
+
+
 def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
     notices: list[logging.LogRecord] = []
     with _translate_start_errors(settings), log.copy_records(notices):
         cloud = threads.guard_start_up(lambda: _build(settings))
+    if settings.cloud_file and settings.apply_cloud_file:  # it agrees with the cloud, so later starts use it too
+        file = {"name": settings.cloud_file.name, "text": settings.cloud_file.text}
+        with _translate_start_errors(settings):
+            directory.write("state.json", (directory.read("state.json") or {}) | {"cloud_file": file})
     if cloud.only_files:
         run_token.enable()
     try:
@@ -202,7 +258,7 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
             threads.guard_start_up(cloud.start)
             _tune_garbage_collection()
             authority = settings.certificate.authority if settings.certificate else None
-            write_client_files(directory.path, cloud.base_url, settings.secrets, authority)
+            write_client_files(directory.path, cloud.base_url, settings.secrets, authority, settings.project)
             process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
             if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in settings.config_files):
                 process["config_options"] = options
@@ -279,8 +335,24 @@ def _build(settings: AllInOneSettings) -> Cloud:
     return wiring.all_in_one(settings)
 
 
+def _choose_options(arguments: argparse.Namespace, stored: dict[str, Any], file: CloudFile | None) -> dict[str, Any]:
+    """Return the options that state.json keeps: from the command line, or as they are stored, or their defaults."""
+    use_qemu = stored.get("guests", arguments.guests) == QEMU
+    public = LOOPBACK_PUBLIC_CIDR if use_qemu else DEFAULT_PUBLIC_CIDR
+    hosts = int(stored.get("hosts", 1 if use_qemu else DEFAULT_HOSTS))
+    return {
+        "private_cidr": arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR),
+        "public_cidr": arguments.public_cidr or stored.get("public_cidr", public),
+        "hosts": file.count_hosts(arguments.hosts, hosts) if file else arguments.hosts or hosts,
+    }
+
+
 def _build_settings(
-    arguments: argparse.Namespace, directory: StateDir, port: int, config_files: tuple[Path, ...]
+    arguments: argparse.Namespace,
+    directory: StateDir,
+    port: int,
+    config_files: tuple[Path, ...],
+    file: CloudFile | None,
 ) -> AllInOneSettings:
     """Build the cloud's settings from the command line and state.json.
 
@@ -292,18 +364,17 @@ def _build_settings(
         if requested is not None and stored.get(name, requested) != requested:
             raise ImmutableOptionChanged(path=str(directory.path), option=option, known=stored[name])
     use_qemu = stored.get("guests", arguments.guests) == QEMU
-    private = arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR)
-    public = arguments.public_cidr or stored.get(
-        "public_cidr", LOOPBACK_PUBLIC_CIDR if use_qemu else DEFAULT_PUBLIC_CIDR
-    )
+    options = _choose_options(arguments, stored, file)
+    private, public, hosts = options["private_cidr"], options["public_cidr"], options["hosts"]
     try:
         overlap = ip_network(private).overlaps(ip_network(public))
     except ValueError as error:
         raise state_dir.StateDirDamaged(path=str(directory.path / "state.json"), reason=error) from error
     if overlap:
         raise OverlappingNetworks(private=private, public=public)
-    hosts = int(arguments.hosts or stored.get("hosts", 1 if use_qemu else DEFAULT_HOSTS))
-    state = stored | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
+    state = stored | options
+    if file and file.hosts:  # the number applies again if a later file declares no hosts
+        state["hosts"] = stored.get("hosts", DEFAULT_HOSTS)
     if use_qemu:
         state |= {"guests": QEMU, "path": str(directory.path.resolve())}
     secrets = state_dir.build_secrets(
@@ -328,6 +399,8 @@ def _build_settings(
         checked=save_state,
         seed=arguments.seed,
         use_qemu=use_qemu,
+        cloud_file=file,
+        apply_cloud_file=arguments.cloud_file is not None,
     )
 
 
@@ -377,37 +450,3 @@ def _require_readable(path: Path) -> Path:
             return path
     except OSError as error:
         raise ConfigFileUnreadable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
-
-
-def _parse_port(text: str) -> int:
-    if not text.isdecimal() or int(text) > 65535:
-        raise argparse.ArgumentTypeError(f"{text} is not a port (0 to 65535)")
-    return int(text)
-
-
-def _parse_host_count(text: str) -> int:
-    if not text.isdecimal() or not 1 <= int(text) <= 100_000:
-        raise argparse.ArgumentTypeError(f"{text} is not a number of hypervisors (1 to 100000)")
-    return int(text)
-
-
-def _parse_seed(text: str) -> int:
-    if not text.isdecimal() or int(text) > MAX_SEED:
-        raise argparse.ArgumentTypeError(f"{text} is not a seed (a whole number from 0 to {MAX_SEED})")
-    return int(text)
-
-
-def _parse_network(text: str) -> str:
-    try:
-        network = ip_network(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{text} is not a network: {error}") from error
-    if not isinstance(network, IPv4Network) or network.prefixlen > 28:
-        raise argparse.ArgumentTypeError(f"{text} is not an IPv4 network of at least 16 addresses")
-    return str(network)
-
-
-def _parse_password(text: str) -> str:
-    if not text or not text.isprintable() or len(text) > 128:
-        raise argparse.ArgumentTypeError("a password has 1 to 128 printable characters")
-    return text

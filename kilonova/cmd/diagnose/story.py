@@ -47,11 +47,12 @@ def run(arguments: argparse.Namespace) -> int:
         ]
     except RemoteNotFound as error:
         raise ServerNotFound(server=arguments.server) from error
-    print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(_format_timeline(timeline)))
+    print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(format_timeline(timeline)))
     return 0
 
 
-def _format_timeline(timeline: dict[str, Any]) -> Iterator[str]:
+def format_timeline(timeline: dict[str, Any]) -> Iterator[str]:
+    """Yield the lines of a server's timeline, as the scheduler API returns it."""
     timeline = to_printable_document(timeline)
     yield from _wrap(f"Server {timeline['name']} ({timeline['server']}) is {timeline['status']}.", 0)
     for action in timeline["actions"]:

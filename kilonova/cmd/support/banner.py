@@ -30,6 +30,8 @@ def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, d
     running = qemu_guests.count_running(settings.state_dir) if settings.use_qemu else 0
     if running:
         task, commands = "log in to a server", ["openstack server list", f"{program} ssh SERVER"]
+    elif settings.cloud_file:
+        task, commands = "see what the cloud has", [f"openstack {kind} list" for kind in ("flavor", "image", "network")]
     else:
         task, commands = "create a first server", _build_first_server_commands(settings, program)
     return [

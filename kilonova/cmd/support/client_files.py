@@ -18,18 +18,20 @@ from kilonova.conf.clouds_yaml import build_client_entries
 
 _CLOUDS = {"kilonova": "demo", credentials.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
 FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")
-"""Flavor, image and network for the command that `kilonova up` prints; every new cloud has them."""
+"""Flavor, image and network for the command that `kilonova up` prints; a new cloud has them by default."""
 
 
-def write_client_files(directory: Path, base_url: str, secrets: Secrets, authority: Path | None = None) -> None:
+def write_client_files(
+    directory: Path, base_url: str, secrets: Secrets, authority: Path | None = None, project: str = "demo"
+) -> None:
     """Write `clouds.yaml` and `openrc` for clients of the cloud.
 
     clouds.yaml has the entries kilonova, kilonova-admin and kilonova-system-admin; openrc matches the first. authority:
-    the certificate authority that clients must trust.
+    the certificate authority that clients must trust. project: that of the first entry.
     """
     import yaml
 
-    entries = build_client_entries(base_url, secrets, authority)
+    entries = build_client_entries(base_url, secrets, authority, project)
     document = {"clouds": {name: entries[user] for name, user in _CLOUDS.items()}}
     heading = "# Written by `kilonova up` at each start; changes made here are lost.\n"
     write_private(directory / "clouds.yaml", heading + yaml.safe_dump(document, sort_keys=False))

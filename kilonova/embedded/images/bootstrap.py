@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import struct
+from collections.abc import Collection
 
 from kilonova.embedded.images.app import build_image_row
 from kilonova.embedded.images.records import ImageContext
@@ -17,9 +18,9 @@ _CLUSTER_BITS = 12
 DEFAULT_IMAGES = (("cirros-0.6.3-x86_64-disk", 112), ("blank-x86_64-disk", 16))
 
 
-def bootstrap(api: ImageContext, *, owner: str) -> None:
-    """Create any missing default images as public, active images of the project `owner`."""
-    for name, size in DEFAULT_IMAGES:
+def bootstrap(api: ImageContext, *, owner: str, omit: Collection[str] = ()) -> None:
+    """Create any missing default images, except those named in `omit`, as public images of the project `owner`."""
+    for name, size in (image for image in DEFAULT_IMAGES if image[0] not in omit):
         with api.database.write() as connection:
             row = next(iter(IMAGES.find(connection, {"name": name, "owner": owner})), None)
             if row is None:

@@ -47,9 +47,13 @@ def build_row(resource: Resource, values: Row) -> Row:
     return resource.defaults | values | generated
 
 
-def create_internal(c: Connection, caller: Caller, resource: Resource, body: Row) -> Row:
-    """Create a resource on the service's own behalf, in the caller's transaction and without a quota check."""
+def create_internal(c: Connection, caller: Caller, resource: Resource, body: Row, *, key: str | None = None) -> Row:
+    """Create a resource on the service's own behalf, in the caller's transaction and without a quota check.
+
+    key: its id, in place of a new one.
+    """
     row = build_row(resource, resource.conventions.accept(resource, caller, body, "create"))
+    row["id"] = key or row["id"]
     _store(c, caller, resource, row)
     return row
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -40,10 +40,10 @@ class CpuLoad:
 
 
 class CpuCounters:
-    """The CPU times of hosts that have `cpus` CPUs each. Thread-safe."""
+    """The CPU times of hosts. Thread-safe. cpus: the number of CPUs by host."""
 
-    def __init__(self, load: CpuLoad, cpus: int, hosts: Collection[str]) -> None:
-        if unknown := sorted(host for host in load.hosts if host not in hosts):  # agents may share a file
+    def __init__(self, load: CpuLoad, cpus: Mapping[str, int]) -> None:
+        if unknown := sorted(host for host in load.hosts if host not in cpus):  # agents may share a file
             LOG.warning("[simulated] host_cpu_load names hosts that this agent does not have: %s", ", ".join(unknown))
         self._load, self._cpus = load, cpus
         self._lock = threading.Lock()
@@ -63,7 +63,7 @@ class CpuCounters:
         since, times = self._last.get(host) or (self._started, CpuTimes(0, 0, 0, 0, _FREQUENCY_MHZ))
         # At least a millisecond passes, so that the load shows even if the clock stands still.
         unit = max(1, int((now - since) * 1000)) * _NS_PER_PERCENT_MS
-        total, kernel = 100 * self._cpus, self._load.hosts.get(host, 0) * self._cpus
+        total, kernel = 100 * self._cpus[host], self._load.hosts.get(host, 0) * self._cpus[host]
         user = min(vcpus * self._load.guest, total - kernel)
         idle = total - kernel - user
         times = CpuTimes(

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from functools import partial
 from typing import Any, Final
 
@@ -52,7 +52,7 @@ from kilonova.virt.simulated.cpu_load import CpuCounters
 from kilonova.virt.simulated.diagnostics import build_diagnostics
 from kilonova.virt.simulated.faults import FaultPlan
 from kilonova.virt.simulated.live_migration import SimulatedMigrations
-from kilonova.virt.simulated.settings import SimulatedSettings, generate_host_names
+from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.virt.simulated.shell import Shell
 from kilonova.virt.simulated.store import Guest, GuestStore, Incident
 
@@ -99,15 +99,15 @@ class SimulatedDriver:
         sources: Sources | None = None,
     ) -> None:
         self._settings = settings if hosts is None else replace(settings, hosts=hosts)
-        self._hosts = dict.fromkeys(generate_host_names(self._settings.hosts, self._settings.prefix))
+        self._hosts = self._settings.list_hosts()
         self._faults = FaultPlan(self._settings.faults)
         self._faults.warn_of_unknown_hosts(self._hosts)
         self._store = GuestStore(path, self._settings.synchronous)
         self._sources = sources
         self.quick = self._settings.delays.none
-        hardware, sizes = self._settings.hardware, self._settings.sizes
-        self._state = simulated_hardware.build_state(hardware, sizes.vcpus, sizes.memory_mb, sizes.local_gb)
-        self._cpu_counters = CpuCounters(self._settings.cpu_load, sizes.vcpus, self._hosts)
+        hardware, cpus = self._settings.hardware, {host: sizes.vcpus for host, sizes in self._hosts.items()}
+        self._states = {one: simulated_hardware.build_state(hardware, *astuple(one)) for one in {*self._hosts.values()}}
+        self._cpu_counters = CpuCounters(self._settings.cpu_load, cpus)
         self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
         self.look_each = _POLL_INTERVAL
@@ -115,7 +115,9 @@ class SimulatedDriver:
         self._watcher: threading.Thread | None = None
 
     def capabilities(self) -> frozenset[str]:
-        return list_capabilities(numa=bool(self._state.cells), tpm=self._settings.hardware.tpm)
+        return list_capabilities(
+            numa=any(state.cells for state in self._states.values()), tpm=self._settings.hardware.tpm
+        )
 
     def end_delays(self) -> None:
         """Cut short the simulated delays of running calls, because the driver is about to be closed."""
@@ -149,7 +151,7 @@ class SimulatedDriver:
 
     def state(self, host: str) -> HostState:
         self._check_host(host)
-        return self._state
+        return self._states[self._hosts[host]]
 
     def connector(self, host: str) -> Mapping[str, Any]:
         self._check_host(host)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+import re
+from dataclasses import astuple, dataclass, field
 from typing import Any
 
 from kilonova.conf.settings import option, read_settings
@@ -72,6 +73,19 @@ class SimulatedSettings:
     consoles: ConsoleAddresses = field(default_factory=ConsoleAddresses)
     link: MigrationLink = MigrationLink()
     cpu_load: CpuLoad = field(default_factory=CpuLoad)
+    named_hosts: tuple[str, ...] = option("simulated.named_hosts")
+
+    def list_hosts(self) -> dict[str, Sizes]:
+        """Return the size of each host by its name. Raises HardwareInvalid."""
+        hosts = {}
+        for text in self.named_hosts:
+            name, *sizes = text.split(":")
+            if name in hosts or not re.fullmatch(r"[\w.-]+((:([1-9][0-9]{0,9})?){3})?", text, re.ASCII):
+                why = "expected a new name, or name:vcpus:memory_mb:local_gb"
+                raise hardware.HardwareInvalid(option="named_hosts", value=text, why=why)
+            pairs = zip(sizes or ("", "", ""), astuple(self.sizes), strict=True)
+            hosts[name] = Sizes(*(int(given or default) for given, default in pairs))
+        return hosts or dict.fromkeys(generate_host_names(self.hosts, self.prefix), self.sizes)
 
     @classmethod
     def from_conf(cls, conf: Any) -> SimulatedSettings:

@@ -106,6 +106,7 @@ class Assembly:
     embedded: EmbeddedServices
     databases: Databases
     qemu_hosts: QemuHosts | None
+    hosts: list[str]
 
 
 def assemble(
@@ -125,6 +126,8 @@ def assemble(
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
     api, cell1, directory = _create_api_context(conf, dbs, clients, cipher, LocalBus(in_order))
+    if settings.cloud_file is None or settings.cloud_file.declared.defaults:
+        bootstrap_flavors(api.cells.api)
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
     apps["placement"] = _create_placement_app(dbs, embedded, auth_uri, shared.placement_policy)
@@ -140,7 +143,7 @@ def assemble(
     qemu_hosts = _create_qemu_hosts(conf, settings, api, embedded) if settings.use_qemu else None
     if qemu_hosts:
         embedded_parts += qemu_hosts.create_parts(embedded, apps["metadata"], _get_metadata_secret(conf, settings))
-    agent, hypervisors = _create_agent(conf, settings, api, qemu_hosts)
+    agent, hypervisors, host_names = _create_agent(conf, settings, api, qemu_hosts)
     lab = create_lab(settings, api, agent, directory, controls)
     apps |= create_lab_apps(lab, embedded)
     consoles = create_console_proxy(conf, api)
@@ -156,7 +159,7 @@ def assemble(
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
     root.app = mount_apps(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
     root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings)
-    return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts)
+    return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, host_names)
 
 
 def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in_order: Pool | None) -> Conductor:
@@ -173,6 +176,7 @@ def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in
 
 
 def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
+    file = settings.cloud_file
     return EmbeddedSettings(
         base_url=settings.base_url,
         image_dir=settings.image_dir,
@@ -185,7 +189,9 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         meters=process_meters,
         direct=True,
         has_dataplane=settings.use_qemu,
-        starter_images=not settings.use_qemu,
+        starter_images=not settings.use_qemu and (file is None or file.declared.defaults),
+        declared_images=frozenset(image.name for image in file.declared.images) if file else frozenset(),
+        starter_networks=file is None or file.keeps_default_networks,
         cheap_hashes=settings.temporary,
     )
 
@@ -307,15 +313,16 @@ def _create_qemu_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, e
 
 def _create_agent(
     conf: Any, settings: AllInOneSettings, api: ApiContext, qemu_hosts: QemuHosts | None
-) -> tuple[Agent, Part]:
-    """Create the agent of all hypervisors, and the component that starts and stops it."""
-    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or qemu_hosts is not None
+) -> tuple[Agent, Part, list[str]]:
+    """Return the agent of all hypervisors, the component that starts and stops it, and the names of the hosts."""
+    directory = settings.state_dir
+    all_hosts = settings.seed is not None or settings.temporary or bool(qemu_hosts or settings.cloud_file)
     driver = qemu_hosts.driver if qemu_hosts else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):
         driver.look_each = _LAB_INCIDENT_POLL_INTERVAL
     identity = load_agent_id(directory, "all-in-one", conf.sqlite_synchronous)
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
-    return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
+    return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver)), list(driver.hosts())
 
 
 def _start_agent(agent: Agent, all_hosts: bool) -> None:
@@ -344,7 +351,6 @@ def _prepare_cells(dbs: Databases) -> tuple[Cells, str]:
     prepare(api, api_schema.metadata, "kilonova.db.migrations.api")
     cell1_url = database_urls.get_url(dbs.conf, "database")
     cell1 = bootstrap_cells(api, database_urls.get_cell0_url(dbs.conf), cell1_url, "local:///")
-    bootstrap_flavors(api)
     cells = Cells(api, dbs.open_cell)
     for cell in cells.list_all():
         connectivity.wait(cell.database)

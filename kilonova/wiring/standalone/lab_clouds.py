@@ -14,17 +14,20 @@ import threading
 from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from dataclasses import replace
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOneSettings, Secrets
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
-from kilonova.core.errors import Conflict, NotFound
+from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.lab.reset_and_snapshot_protocols import LabCloud
 from kilonova.wiring.consoleproxy import build_console_url_options
 from kilonova.wiring.standalone.process_wide_objects import SharedResources
 from kilonova.wiring.standalone.resettable_cloud import CloudNotRunning, ReplaceableCloud, to_not_running_error
+
+if TYPE_CHECKING:
+    from kilonova.conf.cloud_file import CloudFile
 
 LOG = logging.getLogger(__name__)
 
@@ -35,6 +38,7 @@ _RESERVED_FILES: Final = 400  # for the main cloud, the spare one, and the conne
 
 _ISOLATION_OVERRIDES: Final[dict[str, Any]] = {
     "compute_driver": "simulated",
+    "simulated.named_hosts": [],
     "api.compute_link_prefix": None,
     "cinder.endpoint_template": None,
     "oslo_messaging_notifications.driver": [],
@@ -92,13 +96,13 @@ class LabClouds:
             with suppress(LabCloudNotFound):
                 self.delete(cloud.id)
 
-    def create(self, hosts: int, seed: int | None) -> LabCloud:
-        """Create and start a lab cloud. Raises LabCloudLimitExceeded or CloudNotRunning."""
-        has_defaults = (hosts, seed) == (DEFAULT_HOSTS, None)
+    def create(self, hosts: int, seed: int | None, file: CloudFile | None = None) -> LabCloud:
+        """Create and start a lab cloud. Raises LabCloudLimitExceeded, CloudFileInvalid or CloudNotRunning."""
+        has_defaults = (hosts, seed, file) == (DEFAULT_HOSTS, None, None)
         self._reserve_slot()
         try:
             with run_token.release():
-                cloud, app = (self._take_spare() if has_defaults else None) or self._launch(hosts, seed)
+                cloud, app = (self._take_spare() if has_defaults else None) or self._launch(hosts, seed, file)
         except BaseException:
             self._release_slot()
             raise
@@ -146,15 +150,17 @@ class LabClouds:
             spare, self._spare = self._spare, None
         return spare
 
-    def _launch(self, hosts: int, seed: int | None) -> _RunningCloud:
+    def _launch(self, hosts: int, seed: int | None, file: CloudFile | None = None) -> _RunningCloud:
         cloud_id = ids.secret_bytes(6).hex()
-        settings = self._build_settings(cloud_id, hosts, seed)
+        settings = replace(self._build_settings(cloud_id, hosts, seed), cloud_file=file)
         try:
             with preserved():
                 app = self._context.copy().run(self._start_cloud, settings)
         except Exception as error:
-            LOG.exception("A lab cloud could not start")
             shutil.rmtree(settings.state_dir, ignore_errors=True)
+            if file and isinstance(error, Invalid):
+                raise
+            LOG.exception("A lab cloud could not start")
             raise to_not_running_error(error) from error
         return _RunningCloud(LabCloud(cloud_id, clock.utcnow(), settings), app)
 
@@ -173,6 +179,7 @@ class LabClouds:
     def _start_cloud(self, settings: AllInOneSettings) -> ReplaceableCloud:
         settings.state_dir.mkdir(mode=0o700, parents=True)
         own = {"state_path": str(settings.database_dir), "simulated.hosts": settings.hosts, "sqlite_synchronous": "off"}
+        own |= settings.cloud_file.build_options() if settings.cloud_file else {}
         options = _ISOLATION_OVERRIDES | _NO_QUOTAS | build_console_url_options(settings.base_url) | own
         cloud = ReplaceableCloud(settings, self._shared, options=options)
         with ExitStack() as on_failure:

@@ -29,11 +29,12 @@ from kilonova.lab.seeded_requests import SeededRequestMiddleware
 from kilonova.lab.snapshot_files import CloudSnapshot, StateFiles
 from kilonova.sql.connectivity import format_error
 from kilonova.wiring.process_components import WsgiApp, send_error
-from kilonova.wiring.standalone.all_in_one import assemble
+from kilonova.wiring.standalone.all_in_one import Assembly, assemble
 from kilonova.wiring.standalone.databases import Databases
 from kilonova.wiring.standalone.process_wide_objects import SharedResources
 
 if TYPE_CHECKING:
+    from kilonova.wiring.standalone.cloud_file.applier import Applier
     from kilonova.wiring.standalone.qemu_guests import QemuHosts
 
 LOG = logging.getLogger(__name__)
@@ -93,9 +94,12 @@ class ReplaceableCloud:
         self._assemble(checked)
 
     def start(self) -> None:
-        """Start the cloud's components."""
+        """Start the cloud's components, and apply its cloud file if that is due. Raises CloudFileInvalid."""
         with seeded_random.use(self._seed.derive_source("start") if self._seed else None):
             self.current.cloud.start()
+            if self._applier is not None:
+                self._applier.apply()
+        self._applier, self._settings = None, replace(self._settings, apply_cloud_file=False)
 
     def stop(self) -> None:
         """Stop the cloud's components permanently."""
@@ -267,6 +271,7 @@ class ReplaceableCloud:
                 assembly = assemble(settings, self._conf, databases, self._shared, self._controls)
             if settings.temporary and not starts.count:
                 assembly.embedded.remove_quotas()
+            self._applier = self._prepare_cloud_file(assembly)
         except BaseException:
             databases.retire()
             raise
@@ -275,6 +280,20 @@ class ReplaceableCloud:
         self._app: WsgiApp = (
             SeededRequestMiddleware(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
         )
+
+    def _prepare_cloud_file(self, assembly: Assembly) -> Applier | None:
+        """Check the cloud file against the cloud and return its applier, if the start has to apply it."""
+        if self._settings.cloud_file is None:
+            return None
+        from kilonova.wiring.standalone.cloud_file.applier import Applier
+
+        applier = Applier(self._settings.cloud_file, assembly, self._settings)
+        if self._unfinished is not None and self._unfinished.snapshot is not None:
+            applier.mark_applied()  # a snapshot from before the file stays as it was saved
+        if applier.was_applied() and not self._settings.apply_cloud_file:
+            return None
+        applier.check()
+        return applier
 
 
 def _reject_if_migrating(hosts: QemuHosts) -> None:

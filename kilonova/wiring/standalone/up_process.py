@@ -48,8 +48,7 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
     limits = load_server_settings(conf)
     # A tenth of the connections of one address, so that a client with many waiting requests can still send others.
     waits = TaskWaits(min(limits.connections, limits.connections_per_address) // 10)
-    placement_conf = load(settings.config_files, {"state_path": conf.state_path}, application="placement", warn=False)
-    shared = SharedResources(conf, placement_conf, waits if conf.http.wait_for_tasks else None)
+    shared = _create_shared(settings, conf, waits if conf.http.wait_for_tasks else None)
 
     def checked() -> None:
         settings.checked()
@@ -77,6 +76,25 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
 
         parts.append(NamespaceMonitor(settings, lambda inside: server(sockets=[inside]), main.restart_hosts))
     return Cloud(settings.base_url, parts, main.current.databases.opened, server())
+
+
+def try_cloud_file(settings: AllInOneSettings) -> None:
+    """Apply the cloud file to a temporary cloud in the state directory, so that the services check its values.
+
+    Raises CloudFileInvalid, ConfigError or CloudNotRunning.
+    """
+    conf = _load_conf(settings)
+    review(conf, PROCESSES).require_usable()
+    clouds = LabClouds(settings, _create_shared(settings, conf, None))
+    try:
+        clouds.create(settings.hosts, None, settings.cloud_file)
+    finally:
+        clouds.stop()
+
+
+def _create_shared(settings: AllInOneSettings, conf: Any, waits: TaskWaits | None) -> SharedResources:
+    placement_conf = load(settings.config_files, {"state_path": conf.state_path}, application="placement", warn=False)
+    return SharedResources(conf, placement_conf, waits)
 
 
 @dataclass(frozen=True)
@@ -128,6 +146,7 @@ def _build_overrides(settings: AllInOneSettings) -> dict[str, Any]:
     files = {"http.cert_file": str(certificate.file), "http.key_file": str(certificate.key)} if certificate else {}
     return {
         **files,
+        **(settings.cloud_file.build_options() if settings.cloud_file else {}),
         "log_file": str(settings.log_file),
         "simulated.hosts": settings.hosts,
         "host": socket.gethostname(),

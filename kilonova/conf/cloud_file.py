@@ -1,0 +1,272 @@
+"""The format of a cloud file, which declares the hosts and the named resources of an all-in-one cloud.
+
+This module finds the mistakes that concern the file alone. The services check the values, in a trial of the file.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import cycle
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal
+
+from msgspec import Meta
+
+from kilonova.core import text_files, yaml_structs
+from kilonova.core.errors import Invalid
+from kilonova.core.text_files import FileInvalid
+from kilonova.core.yaml_structs import Located
+
+MAX_HOSTS: Final = 10_000
+
+
+def _text(pattern: str, words: str) -> Meta:
+    return Meta(extra={"pattern": pattern, "words": words})
+
+
+Name = Annotated[str, _text(r"\S(.{0,253}\S)?", "1 to 255 characters in one line, without spaces around them")]
+Uuid = Annotated[str, _text(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "a UUID in lower case, with hyphens")]
+HostName = Annotated[str, _text(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,198}[A-Za-z0-9])?", "a host name such as compute-1")]
+Positive = Annotated[int, Meta(ge=1)]
+Limit = Annotated[int, Meta(ge=-1)]
+
+
+class Host(Located, kw_only=True, frozen=True):
+    """A simulated hypervisor or, with `count`, several whose names end in -1, -2 and so on."""
+
+    name: HostName
+    count: Annotated[int, Meta(ge=1, le=MAX_HOSTS)] | None = None
+    zone: Name | None = None
+    vcpus: Annotated[int, Meta(ge=1, le=65536)] | None = None
+    ram: Positive | None = None
+    disk: Positive | None = None
+
+    def list_names(self) -> list[str]:
+        """Return the names of the hosts."""
+        return [f"{self.name}-{number + 1}" for number in range(self.count)] if self.count else [self.name]
+
+
+class Flavor(Located, kw_only=True, frozen=True):
+    """A public flavor. ram and swap are in MiB, disk and ephemeral in GiB."""
+
+    name: Name
+    id: Name | None = None
+    vcpus: Positive
+    ram: Positive
+    disk: int = 0
+    ephemeral: int = 0
+    swap: int = 0
+    description: str | None = None
+    extra_specs: dict[str, str] = {}
+
+
+class Image(Located, kw_only=True, frozen=True):
+    """An image whose data is an empty disk."""
+
+    name: Name
+    id: Uuid | None = None
+    disk_format: Literal["qcow2", "raw"] = "qcow2"
+    visibility: Literal["public", "community"] = "public"
+    min_disk: int = 0
+    min_ram: int = 0
+    tags: tuple[Name, ...] = ()
+    properties: dict[str, str] = {}
+
+
+class Subnet(Located, kw_only=True, frozen=True):
+    """A subnet. By default, it has DHCP unless its network is external."""
+
+    cidr: str
+    name: Name | None = None
+    id: Uuid | None = None
+    gateway_ip: str | None = None
+    dns_nameservers: tuple[str, ...] = ()
+    enable_dhcp: bool | None = None
+
+
+class Network(Located, kw_only=True, frozen=True):
+    """A network. gateway: the external network, by name or id, to which a router connects its subnets."""
+
+    name: Name
+    id: Uuid | None = None
+    project: Name | None = None
+    external: bool = False
+    shared: bool = False
+    mtu: Positive | None = None
+    gateway: Name | None = None
+    subnets: tuple[Subnet, ...] = ()
+
+
+class Quotas(Located, kw_only=True, frozen=True):
+    """Limits by service, with the names of each service's API; -1 is unlimited."""
+
+    compute: dict[str, Limit] = {}
+    network: dict[str, Limit] = {}
+    volume: dict[str, Limit] = {}
+    load_balancer: dict[str, Limit] = {}
+
+
+class Project(Located, kw_only=True, frozen=True):
+    """A project in which the user demo is a member."""
+
+    name: Name
+    description: str | None = None
+    quotas: Quotas | None = None
+
+
+class VolumeType(Located, kw_only=True, frozen=True):
+    """A public volume type."""
+
+    name: Name
+    extra_specs: dict[str, str] = {}
+
+
+class Declarations(Located, kw_only=True, frozen=True):
+    """A whole cloud file. defaults: a new cloud also gets the usual flavors, images and networks."""
+
+    defaults: bool = True
+    zones: tuple[Name, ...] = ()
+    hosts: tuple[Host, ...] = ()
+    flavors: tuple[Flavor, ...] = ()
+    images: tuple[Image, ...] = ()
+    networks: tuple[Network, ...] = ()
+    volume_types: tuple[VolumeType, ...] = ()
+    projects: tuple[Project, ...] = ()
+
+
+class CloudFileInvalid(Invalid):
+    code, message = "cloud_file_invalid", "{location}: {cause}"
+
+
+@dataclass(frozen=True)
+class CloudFile:
+    """A parsed cloud file. name: its path as the user gave it, for messages."""
+
+    name: str
+    text: str
+    declared: Declarations
+
+    def fail(self, where: Located, cause: str, key: str = "") -> CloudFileInvalid:
+        """Return the error for a mistake in a mapping of the file, or in the value of one of its keys."""
+        return _convert(FileInvalid(self.name, where.get_line(key), cause))
+
+    @cached_property
+    def hosts(self) -> dict[str, Host]:
+        """The entry of each declared host, by its name."""
+        return {name: host for host in self.declared.hosts for name in host.list_names()}
+
+    @property
+    def project(self) -> str:
+        """The project in which the user demo works: the first one of the file."""
+        return self.declared.projects[0].name if self.declared.projects else "demo"
+
+    @property
+    def keeps_default_networks(self) -> bool:
+        """Whether a new cloud gets the networks public and private, which belong together."""
+        return self.declared.defaults and all(one.name not in ("public", "private") for one in self.declared.networks)
+
+    def count_hosts(self, requested: int | None, default: int) -> int:
+        """Return the number of hosts: as declared or requested, or else `default`, but at least one in each zone.
+
+        Raises CloudFileInvalid if hosts are both declared and requested.
+        """
+        if self.hosts and requested:
+            raise self.fail(self.declared, "the file declares the hosts, so their number cannot be given too", "hosts")
+        return len(self.hosts) or requested or max(default, len(self.declared.zones))
+
+    def build_options(self) -> dict[str, Any]:
+        """Return the configuration options that the file determines."""
+        options: dict[str, Any] = {}
+        if self.hosts:
+            options["simulated.named_hosts"] = [
+                f"{name}:{host.vcpus or ''}:{host.ram or ''}:{host.disk or ''}" for name, host in self.hosts.items()
+            ]
+        external = [network.name for network in self.declared.networks if network.external]
+        if external and not self.keeps_default_networks:
+            options["neutron.default_floating_pool"] = external[0]
+        return options
+
+    def assign_zones(self, hosts: Iterable[str]) -> dict[str, str]:
+        """Return the zone of each host that gets one. Hosts without their own take turns in `zones`.
+
+        Raises CloudFileInvalid if a zone would have no host.
+        """
+        zones = {name: host.zone for name, host in self.hosts.items() if host.zone}
+        turns = cycle(sorted(self.declared.zones, key=lambda zone: zone in zones.values()))
+        zones |= dict(zip([host for host in hosts if host not in zones], turns, strict=False))
+        for zone in self.declared.zones:
+            if zone not in zones.values():
+                raise self.fail(self.declared, f"the zone {zone} has no host, because there are too few", "zones")
+        return zones
+
+
+def read(path: str | Path) -> CloudFile:
+    """Read and parse a cloud file. Raises CloudFileInvalid."""
+    try:
+        return parse(str(path), text_files.read_text(path))
+    except FileInvalid as error:
+        raise _convert(error) from None
+
+
+def parse(name: str, text: str) -> CloudFile:
+    """Parse the text of a cloud file. Raises CloudFileInvalid."""
+    try:
+        file = CloudFile(name, text, yaml_structs.parse(name, text, Declarations))
+    except FileInvalid as error:
+        raise _convert(error) from None
+    for where, key, cause in _find_mistakes(file.declared):
+        raise file.fail(where, cause, key)
+    return file
+
+
+def _convert(error: FileInvalid) -> CloudFileInvalid:
+    return CloudFileInvalid(location=error.location, cause=error.cause)
+
+
+Mistakes = Iterator[tuple[Located, str, str]]
+"""The mapping, the key and the cause of each mistake."""
+
+
+def _find_mistakes(cloud: Declarations) -> Mistakes:
+    if sum(host.count or 1 for host in cloud.hosts) > MAX_HOSTS:
+        yield cloud, "hosts", f"there may be at most {MAX_HOSTS} hosts"
+    if len(set(cloud.zones)) < len(cloud.zones):
+        yield cloud, "zones", "a zone is named twice"
+    yield from _find_repeated("host", ((name, host) for host in cloud.hosts for name in host.list_names()))
+    named = {"flavor": cloud.flavors, "project": cloud.projects, "volume type": cloud.volume_types}
+    for kind, entries in named.items():
+        yield from _find_repeated(kind, ((entry.name, entry) for entry in entries))  # type: ignore[attr-defined]
+    subnets = [subnet for network in cloud.networks for subnet in network.subnets]
+    with_ids: dict[str, Any] = {"flavor": cloud.flavors, "image": cloud.images, "network": cloud.networks}
+    for kind, entries in (with_ids | {"subnet": subnets}).items():
+        yield from _find_repeated(f"{kind} id", ((entry.id, entry) for entry in entries if entry.id), "id")
+    for kind, entries in with_ids.items():
+        unidentified = {entry.name for entry in entries if not entry.id}  # only ids can tell equal names apart
+        yield from _find_repeated(kind, ((entry.name, entry) for entry in entries if entry.name in unidentified))
+    for host in cloud.hosts:
+        if cloud.zones and host.zone not in (None, *cloud.zones):
+            yield host, "zone", f"the zone {host.zone} is not among the zones {', '.join(cloud.zones)}"
+    for network in cloud.networks:
+        yield from _check_network(network)
+
+
+def _find_repeated(kind: str, entries: Iterable[tuple[str, Located]], key: str = "name") -> Mistakes:
+    seen: dict[str, Located] = {}
+    for name, entry in entries:
+        if (first := seen.setdefault(name.lower(), entry)) is not entry:
+            yield entry, key, f"the {kind} {name} is already declared in line {first.get_line(key)}"
+
+
+def _check_network(network: Network) -> Mistakes:
+    if network.gateway and (network.external or not network.subnets):
+        yield network, "gateway", "only a network that has subnets and is not external can have a gateway"
+    ranges = []
+    for subnet in network.subnets:
+        try:
+            ranges.append((str(ipaddress.ip_network(subnet.cidr)), subnet))
+        except ValueError:
+            yield subnet, "cidr", "cidr must be an address range such as 10.1.0.0/24, without host bits"
+    yield from _find_repeated("range", ranges, "cidr")

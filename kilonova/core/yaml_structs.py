@@ -1,0 +1,136 @@
+"""Converts a YAML document to typed structs, with errors that give the line of the mistake.
+
+The field's type decides how a scalar is read, so `22.04`, `010` and `no` stay as written where text is expected.
+"""
+
+from __future__ import annotations
+
+import difflib
+import re
+from typing import Any, Final, TypeVar
+
+import msgspec
+import yaml
+from msgspec import inspect
+
+from kilonova.core.text_files import FileInvalid, explain_yaml_error, find_odd_space
+
+_MAX_VALUES: Final = 200_000
+"""Aliases let a short document stand for very many values."""
+_FLAGS: Final = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+
+
+class Located(msgspec.Struct, kw_only=True, frozen=True):
+    """A mapping of the document. lines: of its start by "", and of its values by key, such as `extra_specs.hw:x`."""
+
+    lines: dict[str, int] = msgspec.field(default_factory=dict)
+
+    def get_line(self, key: str = "") -> int | None:
+        """Return the line of a key's value, or else of the mapping."""
+        return self.lines.get(key) or self.lines.get("")
+
+
+T = TypeVar("T", bound=Located)
+
+
+def parse(name: str, text: str, kind: type[T]) -> T:
+    """Parse the text of the file `name`. An empty value counts as absent. Raises FileInvalid."""
+    try:
+        root = yaml.compose(text, yaml.SafeLoader)
+        if root is None:
+            raise FileInvalid(name, None, "the file is empty")
+        result: T = _Reader(name).read(root, inspect.type_info(kind), "the file", {})
+    except (yaml.YAMLError, RecursionError) as error:
+        raise explain_yaml_error(name, text, error) from None
+    return result
+
+
+class _Reader:
+    def __init__(self, name: str) -> None:
+        self._name, self._count = name, 0
+
+    def _fail(self, node: yaml.Node, cause: str) -> FileInvalid:
+        return FileInvalid(self._name, node.start_mark.line + 1, cause)
+
+    def read(self, node: yaml.Node, kind: Any, key: str, lines: dict[str, int]) -> Any:
+        self._count += 1
+        if self._count > _MAX_VALUES:
+            raise self._fail(node, f"the file has more than {_MAX_VALUES} values")
+        if not node.tag.startswith("tag:yaml.org"):
+            raise self._fail(node, f"quote the value of {key}, which starts with an exclamation mark")
+        lines[key] = node.start_mark.line + 1
+        if isinstance(kind, inspect.UnionType):
+            kind = kind.types[0]  # the other one is None
+        if isinstance(kind, inspect.StructType):
+            return self._read_struct(node, kind, key)
+        if isinstance(kind, inspect.DictType):
+            pairs = self._get_pairs(node, key).items()
+            return {name: self.read(value, kind.value_type, f"{key}.{name}", lines) for name, (_, value) in pairs}
+        if isinstance(kind, inspect.VarTupleType):
+            if not isinstance(node, yaml.SequenceNode):
+                raise self._fail(node, f"{key} must be a list")
+            return tuple(self.read(item, kind.item_type, f"an item of {key}", {}) for item in node.value)
+        if not isinstance(node, yaml.ScalarNode) or _is_empty(node):
+            raise self._fail(node, f"{key} must be a single value")
+        return self._read_scalar(node, kind, key)
+
+    def _read_scalar(self, node: yaml.ScalarNode, kind: Any, key: str) -> Any:
+        text: str = node.value
+        if odd := find_odd_space(text[:1] + text[-1:]):
+            raise self._fail(node, f"{key} is not valid: {odd}")
+        if isinstance(kind, inspect.BoolType):
+            if text.lower() not in _FLAGS:
+                raise self._fail(node, f"{key} must be true or false")
+            return _FLAGS[text.lower()]
+        if isinstance(kind, inspect.IntType):
+            low, high = kind.ge or 0, kind.le or 2**31 - 1
+            if not re.fullmatch(r"-?[0-9]{1,10}", text) or not low <= int(text) <= high:
+                raise self._fail(node, f"{key} must be a whole number from {low} to {high}")
+            return int(text)
+        if isinstance(kind, inspect.LiteralType) and text not in kind.values:
+            raise self._fail(node, f"{key} must be one of {', '.join(map(str, kind.values))}")
+        if isinstance(kind, inspect.Metadata) and not re.fullmatch(kind.extra["pattern"], text):  # type: ignore[index]
+            raise self._fail(node, f"{key} must be {kind.extra['words']}")  # type: ignore[index]
+        return text
+
+    def _read_struct(self, node: yaml.Node, kind: inspect.StructType, what: str) -> Any:
+        fields = {field.name: field for field in kind.fields if field.name != "lines"}
+        values, lines = {}, {"": node.start_mark.line + 1}
+        for name, (key, value) in self._get_pairs(node, what).items():
+            if name not in fields:
+                similar = difflib.get_close_matches(name.lower(), fields, 1)
+                advice = find_odd_space(name) or (
+                    f"did you mean {similar[0]}?" if similar else f"the keys here are {', '.join(fields)}"
+                )
+                raise self._fail(key, f"the key {name[:64]!r} is unknown: {advice}")
+            if not _is_empty(value):
+                values[name] = self.read(value, fields[name].type, name, lines)
+        for name, field in fields.items():
+            if field.required and name not in values:
+                raise self._fail(node, f"{what} lacks {name}")
+        return kind.cls(**values, lines=lines)
+
+    def _get_pairs(self, node: yaml.Node, what: str) -> dict[str, tuple[yaml.Node, yaml.Node]]:
+        """Return a mapping's key and value nodes by key, with those that `<<` merges into it."""
+        if not isinstance(node, yaml.MappingNode):
+            raise self._fail(node, f"{what} must be a mapping of keys to values")
+        merged: dict[str, tuple[yaml.Node, yaml.Node]] = {}
+        own: dict[str, tuple[yaml.Node, yaml.Node]] = {}
+        for key, value in node.value:
+            self._count += 1
+            if not isinstance(key, yaml.ScalarNode) or self._count > _MAX_VALUES:
+                raise self._fail(key, "a key must be text, in a file of a reasonable size")
+            if key.tag == "tag:yaml.org,2002:merge":
+                for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+                    merged = self._get_pairs(source, "the value of <<") | merged
+            elif key.value in own:
+                raise self._fail(
+                    key, f"the key {key.value[:64]!r} is already in line {own[key.value][0].start_mark.line + 1}"
+                )
+            else:
+                own[key.value] = key, value
+        return merged | own
+
+
+def _is_empty(node: yaml.Node) -> bool:
+    return node.tag == "tag:yaml.org,2002:null"

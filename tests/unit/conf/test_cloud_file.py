@@ -1,0 +1,61 @@
+"""The format of cloud files, and the mistakes that show without a cloud."""
+
+import pytest
+
+from kilonova.conf import cloud_file
+from kilonova.conf.cloud_file import CloudFileInvalid
+
+ID = "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
+FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("", "f: the file is empty"),
+        ("- a", "f:1: the file must be a mapping"),
+        ("zones: [a]\n\tx: 1", "f:2: this is not valid YAML: indent with spaces"),
+        ("zones: [a]\n---\nzones: [b]", "f:2: this is not valid YAML"),
+        ("zones: []\nflavours: []", "f:2: the key 'flavours' is unknown: did you mean flavors?"),
+        ("zones: [a]\nzones: [b]", "f:2: the key 'zones' is already in line 1"),
+        ("zones: a", "f:1: zones must be a list"),
+        ("zones: [a, a]", "f:1: a zone is named twice"),
+        ("zones: [!secret a]", "f:1: quote the value"),
+        ("defaults: maybe", "f:1: defaults must be true or false"),
+        ("flavors:\n- name: a\n  ram: 1", "f:2: an item of flavors lacks vcpus"),
+        (FLAVOR + "  disk: 2GB", "f:5: disk must be a whole number from 0 to"),
+        (FLAVOR + "  extra_specs:\n    a: [1]", "f:6: extra_specs.a must be a single value"),
+        (FLAVOR + "- {name: A, vcpus: 1, ram: 1}", "f:5: the flavor A is already declared in line 2"),
+        ("images:\n- name: a\n  id: 12", "f:3: id must be a UUID"),
+        ("images:\n- name: a\u00a0", "f:2: name is not valid: it has the character U+00A0"),
+        ("images:\n- {name: a, disk_format: vhd}", "f:2: disk_format must be one of qcow2, raw"),
+        (f"images:\n- {{name: a, id: {ID}}}\n- name: a", "f:3: the image a is already declared in line 2"),
+        ("hosts:\n- {name: a, count: 2}\n- name: a-2", "f:3: the host a-2 is already declared in line 2"),
+        ("hosts:\n- name: a:b", "f:2: name must be a host name"),
+        ("zones: [a]\nhosts:\n- {name: h, zone: b}", "f:3: the zone b is not among the zones a"),
+        ("networks:\n- name: a\n  subnets:\n  - cidr: 10.0.0.1/24", "f:4: cidr must be an address range"),
+        ("networks:\n- name: a\n  gateway: public", "f:3: only a network that has subnets"),
+        ("projects:\n- name: a\n  quotas: {compute: {cores: -2}}", "f:3: compute.cores must be a whole number from -1"),
+        ("networks: &a [{<<: *a}]", "f"),
+        ("images: [&a {<<: *a}]", "f"),
+    ],
+)
+def test_a_mistake_is_reported_with_file_line_and_cause(text, said):
+    with pytest.raises(CloudFileInvalid) as caught:
+        cloud_file.parse("f", text)
+    assert caught.value.text.startswith(said)
+
+
+def test_values_stay_as_written_and_can_be_shared():
+    text = "flavors:\n- &a {name: 22.10, id: 010, vcpus: 08, ram: 1, description: }\n- {<<: *a, name: no, id: 2}"
+    flavors = cloud_file.parse("f", text).declared.flavors
+    assert [(one.name, one.id, one.vcpus) for one in flavors] == [("22.10", "010", 8), ("no", "2", 8)]
+
+
+def test_hosts_without_a_zone_take_turns_beginning_with_empty_zones():
+    file = cloud_file.parse("f", "zones: [a, b]\nhosts: [{name: x, zone: a}, {name: y, count: 3}]")
+    assert file.assign_zones(file.hosts) == {"x": "a", "y-1": "b", "y-2": "a", "y-3": "b"}
+    with pytest.raises(CloudFileInvalid, match="f:2: the file declares the hosts"):
+        file.count_hosts(3, 4)
+    with pytest.raises(CloudFileInvalid, match="f:1: the zone b has no host"):
+        file.assign_zones(["x"])
