@@ -56,7 +56,7 @@ class Flavor(Located, kw_only=True, frozen=True):
     id: Name | None = None
     vcpus: Positive
     ram: Positive
-    disk: int = 0
+    disk: int
     ephemeral: int = 0
     swap: int = 0
     description: str | None = None

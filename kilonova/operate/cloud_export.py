@@ -119,7 +119,7 @@ class _Reader:
             sizes = {name: int(one[name] or 0) for name in ("vcpus", "ram", "disk", "ephemeral", "swap")}
             if flavors.setdefault(one.name.lower(), entry := {"name": one.name, "id": one.id, **sizes}) is not entry:
                 self.warnings.append(f"The file lacks the flavor {one.id}, because another one has its name.")
-        return _by_name(list(flavors.values()))
+        return [one | {"disk": one.get("disk", 0)} for one in _by_name(list(flavors.values()))]
 
     def list_zones(self) -> list[str]:
         return sorted(zone.name for zone in self._cloud.compute.availability_zones() if zone.state["available"])

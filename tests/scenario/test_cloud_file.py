@@ -57,7 +57,7 @@ def dump(directory):
 
 
 def boot(client, zone):
-    server = {"name": "web", "flavorRef": "101", "imageRef": UBUNTU, "availability_zone": zone, "networks": "auto"}
+    server = {"name": "web", "flavorRef": "101", "imageRef": UBUNTU, "availability_zone": zone}
     return wait_for_status(client, client.ok("POST", "/servers", {"server": server})["server"]["id"], "ACTIVE")
 
 
@@ -86,14 +86,13 @@ def test_the_example_gives_a_member_its_names_and_a_second_application_changes_n
     assert dump(tmp_path) == before
 
     for old, new, said in (
-        ("count: 4", "count: 1", "5: the host compute-"),
-        ("[az1, az2]", "[az1, az3]", "has servers, so the file cannot"),
+        ("name: compute,", "name: other,", r"6: the host compute-\d has servers, so the file cannot remove it"),
+        ("[az1, az2]", "[az1, az3]", "6: .* cannot move it from the zone az2 to az3"),
         (EXTERNAL, UBUNTU, f"27: the network exists with the id {EXTERNAL}"),
         (UBUNTU, EXTERNAL, f"20: the image exists with the id {UBUNTU}"),
-        ("192.168.10.0/24", "192.168.10.0/25", "33: "),
+        ("192.168.10.0/24", "192.168.10.0/25", "33: .* overlaps"),
     ):
-        text = EXAMPLE.replace("name: compute,", "name: other,") if old == "count: 4" else EXAMPLE.replace(old, new)
-        with pytest.raises(CloudFileInvalid, match=said.replace("5: ", "6: ")), started(tmp_path, text + "      "):
+        with pytest.raises(CloudFileInvalid, match=said), started(tmp_path, EXAMPLE.replace(old, new)):
             pass
     assert dump(tmp_path) == before
 
@@ -101,7 +100,7 @@ def test_the_example_gives_a_member_its_names_and_a_second_application_changes_n
 def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_again(tmp_path):
     text = """
         hosts: [{name: one}]
-        flavors: [{name: m1.nano, vcpus: 3, ram: 64}, {name: first, id: 1, vcpus: 1, ram: 64}]
+        flavors: [{name: m1.nano, vcpus: 3, ram: 64, disk: 1}, {name: first, id: 1, vcpus: 1, ram: 64, disk: 1}]
         images: [{name: blank-x86_64-disk, min_ram: 32}, {name: plain, disk_format: raw}]
         networks: [{name: lan, gateway: public, subnets: [{cidr: 10.7.0.0/24}]}]
     """
@@ -137,7 +136,10 @@ def listening(tmp_path_factory):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  extra_specs:\n    hw:cpu_policy: x", "f:6: Validation failed"),
+        (
+            "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  disk: 1\n  extra_specs:\n    hw:cpu_policy: x",
+            "f:7: Validation failed",
+        ),
         ("images:\n- name: a\n  properties:\n    checksum: x", "f:4: "),
         ("networks:\n- name: a\n  project: nobody", "f:3: the project nobody is not declared"),
         (
@@ -167,8 +169,8 @@ def test_a_member_writes_a_file_that_gives_the_same_names_and_has_no_secret(list
     path = tmp_path / "cloud.yaml"
     assert [command(listening, "cloud-file", "--os-cloud", "kilonova", "-o", path) for _ in range(2)] == [0, 1]
     assert "file exists" in capsys.readouterr().err
-    # The log omits this command's reads and logins, but never a change.
-    assert listening.admin.get(f"/requests?after={after}", service="/scheduler")["requests"] == []
+    sent = listening.admin.get(f"/requests?after={after}", service="/scheduler")["requests"]
+    assert {one["path"] for one in sent if one["method"] != "GET"} == {"/identity/v3/auth/tokens"}
     assert "hunter2" not in path.read_text()
     with lab_cloud(listening, cloud_file={"name": "f", "text": path.read_text()}) as copy:
         assert names(copy.demo) == names(listening.demo)

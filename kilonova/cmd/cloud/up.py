@@ -203,14 +203,14 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
 
 def _read_cloud_file(arguments: argparse.Namespace, path: Path) -> CloudFile | None:
     """Return the cloud file of the command line, or else the one that the cloud got last. Raises CloudFileInvalid."""
-    stored = None if arguments.fresh else state_dir.read_stored_state(path).get("cloud_file")
-    if not (arguments.cloud_file or stored):
+    stored = {} if arguments.fresh else state_dir.read_stored_state(path)
+    if not (arguments.cloud_file or "cloud_file_text" in stored):
         return None
     from kilonova.conf import cloud_file
 
-    if arguments.cloud_file or stored is None:
+    if arguments.cloud_file:
         return cloud_file.read(arguments.cloud_file)
-    return cloud_file.parse(stored["name"], stored["text"])
+    return cloud_file.parse(stored.get("cloud_file", "state.json"), stored["cloud_file_text"])
 
 
 def _try_cloud_file(arguments: argparse.Namespace, file: CloudFile, path: Path, config_files: tuple[Path, ...]) -> None:
@@ -248,9 +248,9 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
     with _translate_start_errors(settings), log.copy_records(notices):
         cloud = threads.guard_start_up(lambda: _build(settings))
     if settings.cloud_file and settings.apply_cloud_file:  # it agrees with the cloud, so later starts use it too
-        file = {"name": settings.cloud_file.name, "text": settings.cloud_file.text}
+        file = {"cloud_file": settings.cloud_file.name, "cloud_file_text": settings.cloud_file.text}
         with _translate_start_errors(settings):
-            directory.write("state.json", (directory.read("state.json") or {}) | {"cloud_file": file})
+            directory.write("state.json", (directory.read("state.json") or {}) | file)
     if cloud.only_files:
         run_token.enable()
     try:

@@ -3,7 +3,7 @@
 The directory contains:
 
     lock          held (flock) as long as a process uses the directory
-    state.json    format of the directory, version of the program, and options of the first start
+    state.json    format of the directory, version of the program, options of the first start, and the cloud file
     secrets.json  generated passwords, readable by the owner only
     process.json  pid and URL of the running process
     clouds.yaml   openrc      configuration for clients, readable by the owner only

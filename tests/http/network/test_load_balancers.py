@@ -154,12 +154,13 @@ def test_one_request_creates_all_parts_or_none(lb, demo, subnet):
     assert [listener["default_pool_id"] for listener in made["listeners"]] == [new["id"]] * 2
 
 
-def test_a_batch_keeps_updates_adds_and_removes_members(lb, tree):
+def test_a_batch_keeps_updates_adds_and_removes_members(lb, tree, subnet):
     path = f"/pools/{tree['pool']}/members"
     a, b, c = ({"name": name, "address": "10.0.0.9", "protocol_port": port} for port, name in enumerate("abc", 1))
-    kept, _ = lb.make(path, **a), lb.make(path, **b)
-    lb.ok("PUT", path, {"members": [a | {"weight": 7}, c]}, status=202)
+    kept, _ = lb.make(path, subnet_id=subnet["id"], **a), lb.make(path, **b)
+    lb.ok("PUT", path, {"members": [a | {"weight": 7, "subnet_id": None}, c]}, status=202)
     assert (lb.names(f"{path}?sort=name:desc"), lb.show(path, kept["id"])["weight"]) == (["c", "a"], 7)
+    assert lb.show(path, kept["id"])["subnet_id"] is None
     lb.ok("PUT", f"{path}?additive_only=True", {"members": [b]})
     assert sorted(lb.names(path)) == ["a", "b", "c"]
     assert lb.status("PUT", path, {"members": [a, a]}) == 400

@@ -6,7 +6,7 @@ from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
 
 ID = "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
-FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n"
+FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  disk: 1\n"
 
 
 @pytest.mark.parametrize(
@@ -23,9 +23,9 @@ FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n"
         ("zones: [!secret a]", "f:1: quote the value"),
         ("defaults: maybe", "f:1: defaults must be true or false"),
         ("flavors:\n- name: a\n  ram: 1", "f:2: an item of flavors lacks vcpus"),
-        (FLAVOR + "  disk: 2GB", "f:5: disk must be a whole number from 0 to"),
-        (FLAVOR + "  extra_specs:\n    a: [1]", "f:6: extra_specs.a must be a single value"),
-        (FLAVOR + "- {name: A, vcpus: 1, ram: 1}", "f:5: the flavor A is already declared in line 2"),
+        (FLAVOR + "  swap: 2GB", "f:6: swap must be a whole number from 0 to"),
+        (FLAVOR + "  extra_specs:\n    a: [1]", "f:7: extra_specs.a must be a single value"),
+        (FLAVOR + "- {name: A, vcpus: 1, ram: 1, disk: 1}", "f:6: the flavor A is already declared in line 2"),
         ("images:\n- name: a\n  id: 12", "f:3: id must be a UUID"),
         ("images:\n- name: a\u00a0", "f:2: name is not valid: it has the character U+00A0"),
         ("images:\n- {name: a, disk_format: vhd}", "f:2: disk_format must be one of qcow2, raw"),
@@ -47,7 +47,9 @@ def test_a_mistake_is_reported_with_file_line_and_cause(text, said):
 
 
 def test_values_stay_as_written_and_can_be_shared():
-    text = "flavors:\n- &a {name: 22.10, id: 010, vcpus: 08, ram: 1, description: }\n- {<<: *a, name: no, id: 2}"
+    text = (
+        "flavors:\n- &a {name: 22.10, id: 010, vcpus: 08, ram: 1, disk: 0, description: }\n- {<<: *a, name: no, id: 2}"
+    )
     flavors = cloud_file.parse("f", text).declared.flavors
     assert [(one.name, one.id, one.vcpus) for one in flavors] == [("22.10", "010", 8), ("no", "2", 8)]
 

@@ -8,6 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 _TESTS = """
 import os, openstack, pytest
 
@@ -97,8 +99,9 @@ def test_tests_get_clouds_also_with_xdist_and_the_processes_end(tmp_path: Path) 
     assert list(tmp_path.rglob("process.json")) == []
 
 
+@pytest.mark.full
 def test_the_report_of_a_failed_test_has_refusals_faults_and_stories(tmp_path: Path) -> None:
-    (tmp_path / "all.yaml").write_text("flavors: [{name: huge, vcpus: 999, ram: 1}]\n")
+    (tmp_path / "all.yaml").write_text("flavors: [{name: huge, vcpus: 999, ram: 1, disk: 1}]\n")
     (tmp_path / "wrong.yaml").write_text("flavors:\n  - name: x\n    vcpu: 1\n")
     report = _pytest(tmp_path, _FAILING, "-okilonova_cloud_file=all.yaml", "--tb=short", code=1)
     refused, faults, stories = report.split("- Kilonova: ")[1:]

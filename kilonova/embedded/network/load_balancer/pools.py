@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
+from kilonova.core import clock
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import field_types
 from kilonova.embedded.network.load_balancer import errors, protocols, tables
@@ -121,13 +122,18 @@ POOL: Final[Resource] = declare(
 # -- members -----------------------------------------------------------------------------------------------------
 
 _MEMBER_KEY: Final = ("address", "protocol_port")
+_RESET_IN_BATCHES: Final = ("admin_state_up", "weight", "backup", "monitor_address", "monitor_port")
+
+
+def _check_member(c: Connection, caller: Caller, values: Row) -> None:
+    require(not values.get("request_sriov"), "the load balancer flavor does not allow SR-IOV member ports")
+    if values.get("subnet_id"):
+        find_in_network_service(c, caller, SUBNET, values["subnet_id"])
 
 
 def _create_member(c: Connection, caller: Caller, row: Row) -> None:
     pool = lock_parent(c, caller, POOL, row["pool_id"])
-    require(not row.get("request_sriov"), "the load balancer flavor does not allow SR-IOV member ports")
-    if row["subnet_id"]:
-        find_in_network_service(c, caller, SUBNET, row["subnet_id"])
+    _check_member(c, caller, row)
     if tables.members.any(c, {name: row[name] for name in ("pool_id", *_MEMBER_KEY)}):
         raise errors.ResourceConflict(
             f"Another member on this pool is already using ip {row['address']} on protocol_port {row['protocol_port']}"
@@ -152,9 +158,12 @@ def replace_members(caller: Caller, pool_id: str, bodies: Sequence[Any], *, addi
             if key not in old:
                 crud.create_internal(c, caller, MEMBER, body)
                 continue
-            require(values.get("subnet_id") in (None, old[key]["subnet_id"]), "a member's subnet cannot be changed")
-            changeable = {a.name: body.get(a.name) for a in MEMBER.attributes if a.is_settable("update")}
-            crud.update_internal(c, caller, MEMBER, old[key]["id"], changeable)
+            _check_member(c, caller, values)
+            require(values.get("project_id") in (None, old[key]["project_id"]), "a member's project cannot be changed")
+            # Unlike the update of one member, this can change the subnet, and it resets what the request omits.
+            reset = {name: MEMBER.defaults[name] for name in _RESET_IN_BATCHES}
+            changes = reset | values | {"project_id": old[key]["project_id"], "updated_at": clock.utcnow()}
+            tables.members.update(c, old[key]["id"], MEMBER.filter_columns(changes))
 
     crud.commit(caller, work)
 
