@@ -30,6 +30,7 @@ LOG = logging.getLogger(__name__)
 CACHE_SECONDS = 60.0
 CACHE_SIZE = 10_000
 CACHE_KEY = "kilonova.tokens"  # key in the environment, and the value of keystonemiddleware's option `cache`
+SERVICE_KEY = "kilonova.service"  # key in the environment: the name of the service that authenticates the request
 
 _IDENTITY = (
     "DOMAIN_ID", "DOMAIN_NAME", "PROJECT_ID", "PROJECT_NAME", "PROJECT_DOMAIN_ID", "PROJECT_DOMAIN_NAME",

@@ -22,7 +22,7 @@ from kilonova.core.context import Context
 from kilonova.core.escaping import to_url_path
 from kilonova.core.metrics import NO_OPERATION, OFF, Meters
 from kilonova.http import database_unavailable, spans
-from kilonova.http.auth import Authenticator, set_anonymous_context
+from kilonova.http.auth import SERVICE_KEY, Authenticator, set_anonymous_context
 from kilonova.http.error_format import REASONS, format_plain_error
 from kilonova.http.metrics import REQUESTS
 from kilonova.http.operation import LOG_FIELDS, OPERATION, SERVICE, Headers
@@ -221,6 +221,7 @@ class _CoreMiddleware:
             return _send_error(environ, start, *fault)
         ctx: Context | None = None
         if self._auth is not None:
+            environ[SERVICE_KEY] = self._service
             error_response = self._auth.authenticate(environ)
             if error_response is not None:
                 set_anonymous_context(environ)

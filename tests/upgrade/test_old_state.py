@@ -101,6 +101,18 @@ def assert_seen(demo: ComputeClient, expected: dict[str, Any], changed: Set[str]
                 assert {name: shown.get(name) for name in _lasting(row)} == _lasting(_corrected(row)), (kind, row)
 
 
+def test_the_catalogue_is_kept_and_groups_can_be_added(old: Opened) -> None:
+    identity = {"service": "/identity/v3"}
+    (compute,) = old.admin.get("/services?type=compute", **identity)["services"]
+    endpoints = old.admin.get(f"/endpoints?service_id={compute['id']}", **identity)["endpoints"]
+    base = compute["links"]["self"].partition("/identity")[0]
+    assert [endpoint["url"] for endpoint in endpoints] == [f"{base}/compute/v2.1"] * 3
+    old.admin.ok("PATCH", f"/endpoints/{endpoints[0]['id']}", {"endpoint": {"name": "first"}}, **identity)
+    group = old.admin.ok("POST", "/groups", {"group": {"name": "new"}}, **identity)["group"]["id"]
+    old.admin.ok("PUT", f"/groups/{group}/users/{old.demo.user}", **identity)
+    assert [row["id"] for row in old.demo.get(f"/users/{old.demo.user}/groups", **identity)["groups"]] == [group]
+
+
 def test_quotas_count_the_servers_that_are_there(old: Opened) -> None:
     wait_until(lambda: old.demo.status("GET", f"/servers/{old.expected['work']['doomed']}") == 404, 60)
     flavors = [server["flavor"] for server in old.demo.get("/servers/detail")["servers"]]

@@ -9,11 +9,11 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.core.errors import NotFound
+from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.identity.model import Op, Request
-from kilonova.embedded.list_queries import Conditions, Term, condition, match_columns
+from kilonova.embedded.list_queries import EVERYTHING, Conditions, condition, match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import (
     REQUIRED,
@@ -32,10 +32,35 @@ from kilonova.sql.json_search import array_contains
 ANY_QUERY = Query(open=True)
 MAX_TAGS = 80
 """Maximum number of tags on a project."""
+NOTHING = condition("test", sa.false())
+"""A condition that no row matches."""
+# filter: (how the tests for its tags combine, whether the result is negated)
+_TAG_FILTERS: dict[str, tuple[Callable[..., sa.ColumnElement[bool]], bool]] = {
+    "tags": (sa.and_, False), "tags-any": (sa.or_, False), "not-tags": (sa.and_, True), "not-tags-any": (sa.or_, True),
+}  # fmt: skip
 
 
 class ResourceNotFound(NotFound):
     code, message = "not_found", "Could not find {name}: {id}."
+
+
+class AttributeFixed(Invalid):
+    code, message = "attribute_fixed", "The {name} of a resource cannot be changed."
+
+
+def check_unchanged(row: Row, changes: Row, *names: str) -> None:
+    """Remove attributes that only a create request sets from an update's changes.
+
+    Clients may repeat the current value. Raises AttributeFixed for another one.
+    """
+    for name in names:
+        if changes.pop(name, None) not in (None, row[name]):
+            raise AttributeFixed(name=name)
+
+
+def is_flag_set(req: Request, name: str) -> bool:
+    """Return whether a boolean query parameter is present and neither `0` nor `false`."""
+    return name in req.query and req.query[name][-1].lower() not in ("0", "false")
 
 
 def not_found_factory(name: str) -> Callable[..., NotFound]:
@@ -60,20 +85,27 @@ def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row
 def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for a list request: every attribute is a filter, and unknown parameters are ignored."""
     filters = {name: values for name, values in req.query.items() if name in resource.named and name != "tags"}
-    tags = {tag for text in req.query.get("tags", ()) for tag in text.split(",")}
-    return Search(match_columns(resource.rows.parse_filters(filters)) & _build_tag_conditions(resource, tags))
+    conditions = match_columns(resource.rows.parse_filters(filters))
+    for name, parse in resource.filters.items():
+        conditions &= parse(req.query[name]) if name in req.query else EVERYTHING
+    for name in _TAG_FILTERS:
+        if tags := {tag for text in req.query.get(name, ()) for tag in text.split(",")}:
+            conditions &= _build_tag_condition(resource, name, tags)
+    return Search(conditions)
 
 
-def _build_tag_conditions(resource: Resource, tags: set[str]) -> Conditions:
+def _build_tag_condition(resource: Resource, name: str, tags: set[str]) -> Conditions:
     if len(tags) > (MAX_TAGS if "tags" in resource.columns else 0):
-        return condition("test", sa.false())
-    terms = tuple(_has_tag(resource.rows.table.c.tags, index) for index in range(len(tags)))
-    return Conditions(terms, {f"tag_{index}": tag for index, tag in enumerate(tags)})
+        return NOTHING
+    values = {f"{name.replace('-', '_')}_{index}": tag for index, tag in enumerate(tags)}
+    return condition("test", _build_tag_test(resource.rows.table.c.tags, name, tuple(values)), **values)
 
 
 @lru_cache
-def _has_tag(column: sa.Column[Any], index: int) -> Term:
-    return Term("test", array_contains(column, sa.bindparam(f"tag_{index}", type_=sa.String)))
+def _build_tag_test(column: sa.Column[Any], name: str, parameters: tuple[str, ...]) -> sa.ColumnElement[bool]:
+    combine, negated = _TAG_FILTERS[name]
+    test = combine(*(array_contains(column, sa.bindparam(parameter, type_=sa.String)) for parameter in parameters))
+    return sa.or_(column.is_(None), sa.not_(test)) if negated else test
 
 
 def render_page(req: Request, resource: Resource, documents: list[Row], page: Page) -> Row:
@@ -96,7 +128,6 @@ def common_attributes(max_length: int) -> tuple[Attribute, ...]:
     return (
         Attribute("name", Str(1, max_length), REQUIRED),
         Attribute("description", Str(null=True), ""),
-        Attribute("options", default={}, column=""),
         Attribute("password", column="", at={}),
     )
 
@@ -112,6 +143,7 @@ def declare(
     """Build the REST definition of an identity resource, deriving its JSON keys and URL paths from `name`.
 
     rows: its database table.
+    attributes: a later one replaces an earlier one of the same name.
     links: a function that builds the resource's `links`, needed if its URL is not `/v3/<name>s/<id>`. Further keyword
         arguments are passed to `Resource`.
     """
@@ -119,21 +151,23 @@ def declare(
     def build_links(row: Row, req: Request) -> Row:
         return {"self": f"{req.base_url}/v3/{name}s/{to_url_segment(row['id'])}"}
 
-    all_attributes = (Attribute("id"), *attributes, Attribute("links", column="", get=links or build_links))
+    given = (Attribute("id"), *attributes, Attribute("links", column="", get=links or build_links))
     return Resource(
         name,
         f"{name}s",
         rows,
         not_found_factory(name.replace("_", " ")),
         conventions,
-        all_attributes,
+        tuple({attribute.name: attribute for attribute in given}.values()),
         owned=False,
         **rules,
     )
 
 
 def build_crud_ops(
-    resource: Resource, own: Callable[[Request], bool], given: handlers.ExtraValues = handlers.get_no_values
+    resource: Resource,
+    own: Callable[[Request], bool] = lambda req: False,
+    given: handlers.ExtraValues = handlers.get_no_values,
 ) -> tuple[Op, ...]:
     """Return the list, show, create, update and delete operations of an admin-managed identity resource.
 

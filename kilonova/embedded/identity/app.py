@@ -9,7 +9,20 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.embedded.database_access import open_tables
 from kilonova.embedded.error_formats import IDENTITY
-from kilonova.embedded.identity import auth, catalogue, credentials, domains, limits, projects, roles, tokens, users
+from kilonova.embedded.identity import (
+    access_rules,
+    assignments,
+    auth,
+    catalogue,
+    credentials,
+    domains,
+    groups,
+    limits,
+    projects,
+    roles,
+    tokens,
+    users,
+)
 from kilonova.embedded.identity.api_conventions import render_list
 from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Op, Request, Token
@@ -37,9 +50,7 @@ def _show_v3(req: Request) -> dict[str, Any]:
     return {"version": _build_version(req)}
 
 
-_NO_GROUPS = "roles are granted to users only"
 NOT_SERVED: tuple[UnimplementedApi, ...] = (
-    UnimplementedApi("/v3/groups", _NO_GROUPS, "groups", policy="read"),
     UnimplementedApi("/v3/credentials", "no second factors and no EC2 keys are kept", "credentials"),
     UnimplementedApi("/v3/users/{user_id}/credentials/OS-EC2", "no EC2 keys are kept", "credentials",
        policy="read_or_owner",
@@ -48,19 +59,10 @@ NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v3/role_inferences", "admin implies manager implies member implies reader, always"),
     UnimplementedApi("/v3/roles/{id}/implies", "admin implies manager implies member implies reader, always"),
     UnimplementedApi("/v3/domains/{id}/config", "there is one driver, the embedded database"),
-    UnimplementedApi("/v3/domains/{id}/groups/{id}/roles", _NO_GROUPS),
-    UnimplementedApi("/v3/projects/{id}/groups/{id}/roles", _NO_GROUPS),
-    UnimplementedApi("/v3/system/groups/{id}/roles", _NO_GROUPS),
     UnimplementedApi("/v3/projects/{id}/tags", "tags are set with the project"),
-    UnimplementedApi(
-        "/v3/users/{user_id}/groups", _NO_GROUPS, "groups", policy="read_or_owner", target=get_user_target,
-    ),
-    UnimplementedApi("/v3/users/{user_id}/access_rules", "application credentials have no access rules", "access_rules",
-           policy="read_or_owner", target=get_user_target),
-    UnimplementedApi("POST /v3/services, /v3/endpoints, /v3/regions", "the catalogue is that of the deployment"),
     UnimplementedApi("/v3/OS-TRUST, /v3/OS-OAUTH1, /v3/OS-OAUTH2, /v3/OS-FEDERATION",
            "tokens come from passwords or credentials"),
-    UnimplementedApi("/v3/OS-EP-FILTER, /v3/OS-SIMPLE-CERT, /v3/OS-INHERIT, /v3/OS-REVOKE",
+    UnimplementedApi("/v3/OS-EP-FILTER, /v3/OS-SIMPLE-CERT, /v3/OS-REVOKE",
            "extensions that compute does not use"),
 )  # fmt: skip
 """Unimplemented parts of Keystone's API. Some list requests return an empty list; all others return 404."""
@@ -79,9 +81,12 @@ OPS: tuple[Op, ...] = (
     *domains.OPS,
     *projects.OPS,
     *users.OPS,
+    *groups.OPS,
     *roles.OPS,
+    *assignments.OPS,
     *catalogue.OPS,
     *credentials.OPS,
+    *access_rules.OPS,
     *limits.OPS,
     *build_empty_list_ops(NOT_SERVED, lambda req, key: render_list(req, key, [])),
 )
@@ -120,7 +125,8 @@ class _AuthMiddleware:
         environ.pop(ENVIRON_TOKEN, None)
         secret = environ.get("HTTP_X_AUTH_TOKEN")
         token = tokens.find(self._identity, secret) if secret else None
-        if token is not None:
+        validates = (environ["REQUEST_METHOD"], environ.get("PATH_INFO")) == ("GET", "/v3/auth/tokens")
+        if token is not None and (validates or access_rules.is_request_allowed(token, "identity", environ)):
             environ[ENVIRON_TOKEN] = token
             environ["kilonova.context"] = _build_context(token)
         return self._app(environ, start_response)

@@ -68,6 +68,7 @@ def render_token(req: Request, token: Token) -> dict[str, Any]:
         document["application_credential"] = {
             **_to_reference(token.credential),
             "restricted": not token.credential["unrestricted"],
+            **({} if token.access_rules is None else {"access_rules": list(token.access_rules)}),
         }
     if "nocatalog" not in req.query:
         with req.api.database.read() as connection:
@@ -103,6 +104,8 @@ def _allows_expired(req: Request) -> bool:
 
 def _validate(req: Request) -> Response:
     secret, token = _get_subject_token(req, "service_or_read", expired=_allows_expired(req))
+    if token.access_rules is not None and not req.header("OpenStack-Identity-Access-Rules"):
+        raise tokens.TokenNotFound  # the caller would not enforce the rules
     return Response(
         {"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token"))
     )

@@ -1,7 +1,8 @@
 """Creation of a deployment's default accounts and service catalogue; every start adds any that are missing.
 
-Changes by operators are preserved, except for the endpoint URLs and the service password, which are reset to the
-configured values.
+Changes by operators are preserved, except for the service password, which is reset to the configured value. Services
+and endpoints are created only once, so that they can be deleted. An endpoint's URL follows the deployment's address
+until an operator changes it.
 """
 
 from __future__ import annotations
@@ -11,11 +12,14 @@ from collections.abc import Mapping
 from kilonova.core import ids
 from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.identity import grants
+from kilonova.embedded.identity.catalogue import INTERFACES
 from kilonova.embedded.identity.model import Identity, Revocation
 from kilonova.embedded.identity.tables import (
+    DEFAULT_ENDPOINTS,
     DOMAINS,
     ENDPOINTS,
     GRANTS,
+    NO_DOMAIN,
     PROJECTS,
     REGIONS,
     REGISTERED_LIMITS,
@@ -59,7 +63,6 @@ CATALOGUE = (
     ("placement", "placement", "/placement"),
     ("scheduler", "scheduler", "/scheduler"),
 )
-INTERFACES = ("public", "internal", "admin")
 
 
 def bootstrap(
@@ -101,7 +104,7 @@ def bootstrap(
     with identity.database.write() as connection:
         _get_or_create(connection, DOMAINS, {"id": DOMAIN}, {"name": "Default", "description": "The default domain"})
         for name in ROLE_NAMES:
-            _get_or_create(connection, ROLES, {"name": name}, {"id": ids.new_hex()})
+            _get_or_create(connection, ROLES, {"name": name, "domain_id": NO_DOMAIN}, {"id": ids.new_hex()})
         for name in PROJECT_NAMES:
             where = {"name": name, "domain_id": DOMAIN}
             _get_or_create(connection, PROJECTS, where, {"id": ids.new_hex(), "parent_id": DOMAIN})
@@ -132,27 +135,41 @@ def _get_or_create(connection: Connection, rows: Rows, where: Row, values: Row) 
 
 def _grant_role(connection: Connection, user: str, role: str, kind: str, target: str) -> None:
     user_id = USERS.find(connection, {"name": user, "domain_id": DOMAIN})[0]["id"]
-    role_id = ROLES.find(connection, {"name": role})[0]["id"]
+    role_id = ROLES.find(connection, {"name": role, "domain_id": NO_DOMAIN})[0]["id"]
     if kind == "project":
         target = PROJECTS.find(connection, {"name": target, "domain_id": DOMAIN})[0]["id"]
     _get_or_create(connection, GRANTS, grants.build_key(user_id, kind, target, role_id), {})
 
 
 def _ensure_catalogue(connection: Connection, base_url: str, region: str, urls: Mapping[str, str]) -> None:
-    _get_or_create(connection, REGIONS, {"id": region}, {})
     for kind, name, path in CATALOGUE:
-        service = _get_or_create(connection, SERVICES, {"type": kind}, {"id": ids.new_hex(), "name": name})
-        url = urls.get(kind, base_url + path)
-        for interface in INTERFACES:
-            where = {"service_id": service["id"], "interface": interface, "region_id": region}
-            endpoint = _get_or_create(connection, ENDPOINTS, where, {"id": ids.new_hex(), "url": url})
-            if endpoint["url"] != url:
-                ENDPOINTS.update(connection, endpoint["id"], {"url": url})
+        url, defaults = urls.get(kind, base_url + path), DEFAULT_ENDPOINTS.find(connection, {"type": kind})
+        in_region = [default for default in defaults if default["region_id"] == region]
+        for default in in_region:
+            if default["url"] != url:
+                ENDPOINTS.update(connection, {"id": default["endpoint_id"], "url": default["url"]}, {"url": url})
+                DEFAULT_ENDPOINTS.update(connection, default["endpoint_id"], {"url": url})
+        if not defaults:
+            service_id = ids.new_hex()
+            SERVICES.insert(connection, {"id": service_id, "type": kind, "name": name})
+            _add_endpoints(connection, kind, service_id, region, url)
+        elif not in_region and SERVICES.get(connection, defaults[0]["service_id"]):
+            _add_endpoints(connection, kind, defaults[0]["service_id"], region, url)
+
+
+def _add_endpoints(connection: Connection, kind: str, service_id: str, region: str, url: str) -> None:
+    _get_or_create(connection, REGIONS, {"id": region}, {})
+    for interface in INTERFACES:
+        key, values = ids.new_hex(), {"service_id": service_id, "interface": interface, "region_id": region, "url": url}
+        ENDPOINTS.insert(connection, values | {"id": key})
+        DEFAULT_ENDPOINTS.insert(connection, values | {"endpoint_id": key, "type": kind})
 
 
 def _register_limits(connection: Connection, kind: str, limits: Mapping[str, int]) -> None:
-    """Create a service's missing registered limits, valid in all regions."""
-    service = SERVICES.find(connection, {"type": kind})[0]["id"]
+    """Create the missing registered limits of a default service, valid in all regions, unless it was deleted."""
+    service = DEFAULT_ENDPOINTS.find(connection, {"type": kind})[0]["service_id"]
+    if SERVICES.get(connection, service) is None:
+        return
     for name, number in limits.items():
         where = {"service_id": service, "region_id": None, "resource_name": name}
         _get_or_create(connection, REGISTERED_LIMITS, where, {"id": ids.new_hex(), "default_limit": number})

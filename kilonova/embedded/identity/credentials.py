@@ -9,17 +9,19 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock, ids
-from kilonova.core.errors import Conflict, Forbidden, Invalid, Unsupported
+from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Row
+from kilonova.embedded.identity.access_rules import REQUESTED_RULES, store_rules
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, declare
 from kilonova.embedded.identity.model import Op, Request, Revocation, Token
 from kilonova.embedded.identity.policy import get_caller_token, get_user_target
 from kilonova.embedded.identity.tables import CREDENTIALS, ROLES, USERS
-from kilonova.embedded.identity.tokens import revoke_all
+from kilonova.embedded.identity.tokens import load_access_rules, revoke_all
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, Search
-from kilonova.http.fields import Any_, Arr, Bool, Field, Obj, Str, wrap
+from kilonova.http.fields import Arr, Bool, Field, Obj, Str, wrap
+from kilonova.http.views import ABSENT
 from kilonova.sql.connection import Connection
 
 _LOCK_USER = (
@@ -35,7 +37,7 @@ _CREATE = wrap(
         Field("expires_at", Str(null=True)),
         Field("roles", Arr(_ROLE, null=True)),
         Field("unrestricted", Bool(strict=True, null=True)),
-        Field("access_rules", Any_),
+        Field("access_rules", REQUESTED_RULES),
         Field("project_id", Str(null=True)),
     ),
 )
@@ -70,10 +72,6 @@ class NameTaken(Conflict):
     code, message = "duplicate", "The application credential {name} of the user already exists."
 
 
-class AccessRulesUnsupported(Unsupported):
-    code, message = "access_rules_unsupported", "Access rules are not served by the embedded identity service."
-
-
 def _require_unrestricted_token(req: Request) -> Token:
     token = get_caller_token(req)
     if token.credential is not None and not token.credential["unrestricted"]:
@@ -85,8 +83,6 @@ def _create(req: Request) -> dict[str, Any]:
     token, body = _require_unrestricted_token(req), req.body["application_credential"]
     if token.project is None:
         raise NeedsProject
-    if body.get("access_rules"):
-        raise AccessRulesUnsupported
     secret = body.get("secret") or ids.new_password(64)
     row = {
         "id": ids.new_hex(),
@@ -103,8 +99,9 @@ def _create(req: Request) -> dict[str, Any]:
         _check_limit(connection, row["user_id"], req.api.settings.application_credentials)
         if CREDENTIALS.find(connection, {"user_id": row["user_id"], "name": row["name"]}):
             raise NameTaken(name=row["name"])
+        row["access_rule_ids"] = store_rules(connection, row["user_id"], body.get("access_rules") or ())
         CREDENTIALS.insert(connection, row)
-        _add_roles(connection, [row])
+        _derive(connection, [row])
     return {"application_credential": CREDENTIAL.view.render(row, req) | {"secret": secret}}
 
 
@@ -154,7 +151,7 @@ def _find(req: Request) -> Row:
         row = CREDENTIALS.get(connection, req.path["id"])
         if row is None or row["user_id"] != req.path["user_id"]:
             raise CREDENTIAL.missing(id=req.path["id"])
-        _add_roles(connection, [row])
+        _derive(connection, [row])
     return row
 
 
@@ -167,12 +164,13 @@ def _delete(req: Request) -> None:
     req.api.apply_revocation(Revocation(user_id=row["user_id"]))
 
 
-def _add_roles(connection: Connection, rows: list[Row]) -> None:
-    """Add `roles` (id and name) to credential rows from their stored role ids, skipping deleted roles."""
+def _derive(connection: Connection, rows: list[Row]) -> None:
+    """Add `roles` and `access_rules` to credential rows from their stored ids, skipping deleted roles."""
     roles = {role["id"]: role for role in ROLES.find(connection)}
     for row in rows:
         held = (roles[key] for key in row["role_ids"] if key in roles)
         row["roles"] = [{"id": role["id"], "name": role["name"], "domain_id": None} for role in held]
+        row["access_rules"] = list(load_access_rules(connection, row) or ())
 
 
 def _search(req: Request, caller: Caller, resource: Resource) -> Search:
@@ -195,11 +193,12 @@ CREDENTIAL = declare(
     (
         *(Attribute(name) for name in ("name", "description", "user_id", "project_id", "unrestricted")),
         Attribute("roles", column=""),
+        Attribute("access_rules", column="", get=lambda row, req: row["access_rules"] or ABSENT),
         Attribute("system", column=""),
         Attribute("expires_at", get=_format_expiry),
     ),
     replace(CONVENTIONS, search=_search),
-    derive=_add_roles,
+    derive=_derive,
     links=_build_links,
 )
 _PATH = "/v3/users/{user_id}/application_credentials"

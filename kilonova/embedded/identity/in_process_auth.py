@@ -12,10 +12,11 @@ from typing import Any
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
 from kilonova.core import clock
 from kilonova.embedded.identity import tokens
+from kilonova.embedded.identity.access_rules import is_request_allowed
 from kilonova.embedded.identity.bootstrap import DOMAIN
 from kilonova.embedded.identity.model import Identity, Scope, Token
-from kilonova.embedded.identity.tables import ENDPOINTS, PROJECTS, SERVICES, USERS
-from kilonova.http.auth import IDENTITY_HEADERS
+from kilonova.embedded.identity.tables import DEFAULT_ENDPOINTS, ENDPOINTS, PROJECTS, SERVICES, USERS
+from kilonova.http.auth import IDENTITY_HEADERS, SERVICE_KEY
 from kilonova.sql.transient_errors import to_try_again
 
 
@@ -28,7 +29,8 @@ class DirectAuth:
     def authenticate(self, environ: dict[str, Any]) -> None:
         """Set a request's identity headers from its tokens, or remove the headers if a token is invalid.
 
-        A service token needs the role `service`. With a valid service token, the user's token may have expired.
+        A service token needs the role `service`. With a valid service token, the user's token may have expired,
+        and its access rules do not apply: the service that received the user's request has checked them.
         """
         for name in IDENTITY_HEADERS:
             environ.pop(name, None)
@@ -42,7 +44,7 @@ class DirectAuth:
                 return
             service_headers = _build_identity_headers(service, "HTTP_X_SERVICE")
         token = tokens.find(self._identity, secret.strip(), allow_expired=bool(service_headers))
-        if token is not None:
+        if token is not None and (service_headers or is_request_allowed(token, environ.get(SERVICE_KEY, ""), environ)):
             environ.update(_build_identity_headers(token, "HTTP_X"), **service_headers)
             if token.system:
                 environ["HTTP_OPENSTACK_SYSTEM_SCOPE"] = "all"
@@ -98,15 +100,24 @@ class DirectTokens:
         return True
 
     def endpoint(self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None) -> str:
-        """Return the URL of a service. Earlier types and interfaces are preferred. Raises EndpointNotFound."""
+        """Return the URL of a service. Earlier types and interfaces are preferred. Raises EndpointNotFound.
+
+        The deployment's own services keep their configured URLs, whatever administrators do to the catalogue.
+        """
+        in_region = {"region_id": region} if region else {}
         with self._identity.database.read() as connection:
             for kind in types:
-                for service in SERVICES.find(connection, {"type": kind} | ({"name": name} if name else {})):
-                    where = {"service_id": service["id"]} | ({"region_id": region} if region else {})
-                    urls = {row["interface"]: str(row["url"]) for row in ENDPOINTS.find(connection, where)}
-                    for interface in interfaces:
-                        if url := urls.get(interface.removesuffix("URL")):
-                            return url
+                rows = [] if name else DEFAULT_ENDPOINTS.find(connection, {"type": kind} | in_region)
+                if not rows:
+                    services = SERVICES.find(
+                        connection, {"type": kind, "enabled": True} | ({"name": name} if name else {})
+                    )
+                    where = {"service_id": [service["id"] for service in services], "enabled": True}
+                    rows = ENDPOINTS.find(connection, where | in_region)
+                urls = {row["interface"]: str(row["url"]) for row in rows}
+                for interface in interfaces:
+                    if url := urls.get(interface.removesuffix("URL")):
+                        return url
         raise EndpointNotFound(service=types[0])
 
     def _issue(self) -> str:

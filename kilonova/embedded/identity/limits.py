@@ -42,6 +42,12 @@ def _check_references(c: Connection, row: Row) -> None:
             raise UnknownReference(noun=noun, id=key)
 
 
+def remove_limits(c: Connection, where: Row) -> None:
+    """Delete the registered limits and project limits of a deleted service or region."""
+    LIMITS.delete(c, where)
+    REGISTERED_LIMITS.delete(c, where)
+
+
 def _insert_new(c: Connection, resource: Resource, row: Row, unique: tuple[str, ...]) -> None:
     _check_unique(c, resource, row, unique)
     resource.insert(c, row)

@@ -15,6 +15,7 @@ from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants, tokens
 from kilonova.embedded.identity.login_throttle import Account, user_account
 from kilonova.embedded.identity.model import Identity, Scope, Token
+from kilonova.embedded.identity.options import get_options
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, PROJECTS, USERS
 from kilonova.embedded.identity.tokens import BadCredentials
 from kilonova.sql.connection import Connection
@@ -33,6 +34,10 @@ class TokenExchangeForbidden(Forbidden):
     code, message = "token_exchange_forbidden", "A token {kind} cannot be exchanged for {other}."
 
 
+class MethodsInsufficient(Unauthenticated):
+    code, message = "methods_insufficient", "The user's multi-factor rules require these methods: {required}."
+
+
 @dataclass(frozen=True)
 class Subject:
     """An authenticated user, with the methods used and any scope or expiry that the credential imposes."""
@@ -49,12 +54,13 @@ def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple
     """Authenticate the `auth` object of a login request and return the new token's secret and Token.
 
     client: the client's IP address, or None for an in-process call. Raises BadCredentials, LoginIncomplete,
-    ScopeNotAllowed, TokenExchangeForbidden or TooManyWrongPasswords.
+    MethodsInsufficient, ScopeNotAllowed, TokenExchangeForbidden or TooManyWrongPasswords.
     """
     if "application_credential" in auth["identity"]["methods"] and "scope" in auth:
         raise ScopeNotAllowed
     with identity.database.read() as connection:
         subject = _authenticate(identity, connection, auth["identity"], client)
+        _check_multi_factor_rules(subject)
         scope = _select_scope(connection, subject, auth.get("scope"))
     return tokens.issue(
         identity, subject.user["id"], scope, subject.methods, until=subject.until, credential_id=subject.credential_id
@@ -79,6 +85,19 @@ def _authenticate(identity: Identity, connection: Connection, payload: dict[str,
     return Subject(first.user, methods, first.bound, min(expiries, default=None), first.credential_id, from_system)
 
 
+def _check_multi_factor_rules(subject: Subject) -> None:
+    """Raise MethodsInsufficient unless the login used all methods of one of the user's rules.
+
+    As in Keystone, methods that the service lacks, such as `totp`, are dropped from the rules, and the rules do not
+    apply to application credentials.
+    """
+    options = get_options(subject.user)
+    rules = [known for rule in options.get("multi_factor_auth_rules", ()) if (known := _METHODS.keys() & rule)]
+    applies = rules and options.get("multi_factor_auth_enabled", True) and subject.credential_id is None
+    if applies and not any(rule.issubset(subject.methods) for rule in rules):
+        raise MethodsInsufficient(required=", or ".join(" and ".join(sorted(rule)) for rule in rules))
+
+
 def _authenticate_password(
     identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None
 ) -> Subject:
@@ -87,8 +106,9 @@ def _authenticate_password(
         raise LoginIncomplete(what="user and password")
     user, account = _find_user(connection, reference)
     hashed = user["password_hash"] if user and _may_log_in(connection, user) else None
+    exempt = user is not None and get_options(user).get("ignore_lockout_failure_attempts")
     is_valid = identity.throttle.check(
-        client, account, lambda: identity.verifier.matches(reference["password"], hashed)
+        None if exempt else client, account, lambda: identity.verifier.matches(reference["password"], hashed)
     )
     if user is None or not is_valid:
         raise BadCredentials

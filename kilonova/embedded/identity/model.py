@@ -63,6 +63,8 @@ class Token:
     issued_at: datetime
     expires_at: datetime
     credential: Row | None
+    access_rules: tuple[Row, ...] | None = None
+    """The only requests that the token may make, or None if its application credential sets no such limit."""
 
     @property
     def scope(self) -> Scope:

@@ -11,6 +11,8 @@ from kilonova.embedded.list_queries import index_for_lists
 from kilonova.sql.types import Json, Timestamp
 
 metadata = sa.MetaData()
+NO_DOMAIN = ""
+"""The `domain_id` of a global role. It is not NULL, which a unique constraint would ignore."""
 
 
 def _id() -> sa.Column[Any]:
@@ -36,8 +38,34 @@ def _enabled() -> sa.Column[Any]:
     return sa.Column("enabled", sa.Boolean, nullable=False, default=True)
 
 
+def _options() -> sa.Column[Any]:
+    return sa.Column("options", Json)
+
+
+def _define_grants(name: str, actor: str) -> Rows:
+    """Define a table of role assignments.
+
+    `target_kind` is project, domain, system or a value of `grants.BELOW`. The `target_id` of the system is "all".
+    """
+    return Rows(
+        sa.Table(
+            name,
+            metadata,
+            sa.Column(actor, sa.String(64), primary_key=True),
+            sa.Column("target_kind", sa.String(16), primary_key=True),
+            sa.Column("target_id", sa.String(64), primary_key=True, index=True),
+            sa.Column("role_id", sa.String(64), primary_key=True),
+        ),
+        key=actor,
+    )
+
+
 DOMAINS = _define_extensible_table(
-    "identity_domains", _enabled(), sa.UniqueConstraint("name", name="identity_domain_name")
+    "identity_domains",
+    _enabled(),
+    _options(),
+    sa.Column("tags", Json),
+    sa.UniqueConstraint("name", name="identity_domain_name"),
 )
 
 PROJECTS = _define_extensible_table(
@@ -46,6 +74,7 @@ PROJECTS = _define_extensible_table(
     sa.Column("parent_id", sa.String(64)),
     sa.Column("tags", Json, nullable=False, default=list),
     _enabled(),
+    _options(),
     sa.UniqueConstraint("domain_id", "name", name="identity_project_name"),
 )
 
@@ -55,26 +84,38 @@ USERS = _define_extensible_table(
     sa.Column("default_project_id", sa.String(64)),
     sa.Column("password_hash", sa.String(255)),
     _enabled(),
+    _options(),
     sa.UniqueConstraint("domain_id", "name", name="identity_user_name"),
 )
 
-for _accounts in (PROJECTS, USERS):
-    index_for_lists(_accounts.table, "name")
+index_for_lists(PROJECTS.table, "name", "parent_id")
+index_for_lists(USERS.table, "name")
 
-ROLES = _define_extensible_table("identity_roles", sa.UniqueConstraint("name", name="identity_role_name"))
+GROUPS = _define_extensible_table(
+    "identity_groups",
+    sa.Column("domain_id", sa.String(64), nullable=False),
+    sa.UniqueConstraint("domain_id", "name", name="identity_group_name"),
+)
 
-# target_kind is one of grants.KINDS; target_id is "all" where the kind is "system".
-GRANTS = Rows(
+MEMBERSHIPS = Rows(
     sa.Table(
-        "identity_grants",
+        "identity_memberships",
         metadata,
         sa.Column("user_id", sa.String(64), primary_key=True),
-        sa.Column("target_kind", sa.String(16), primary_key=True),
-        sa.Column("target_id", sa.String(64), primary_key=True, index=True),
-        sa.Column("role_id", sa.String(64), primary_key=True),
+        sa.Column("group_id", sa.String(64), primary_key=True, index=True),
     ),
     key="user_id",
 )
+
+ROLES = _define_extensible_table(
+    "identity_roles",
+    _options(),
+    sa.Column("domain_id", sa.String(64), nullable=False, server_default=NO_DOMAIN),
+    sa.UniqueConstraint("domain_id", "name", name="identity_role_name_in_domain"),
+)
+
+GRANTS = _define_grants("identity_grants", "user_id")
+GROUP_GRANTS = _define_grants("identity_group_grants", "group_id")
 
 REGIONS = Rows(
     sa.Table(
@@ -83,6 +124,7 @@ REGIONS = Rows(
         sa.Column("id", sa.String(255), primary_key=True),
         sa.Column("description", sa.Text, nullable=False, default=""),
         sa.Column("parent_region_id", sa.String(255)),
+        sa.Column("extra", Json),
     )
 )
 
@@ -95,10 +137,38 @@ ENDPOINTS = Rows(
         _id(),
         sa.Column("service_id", sa.String(64), nullable=False),
         sa.Column("interface", sa.String(8), nullable=False),
-        sa.Column("region_id", sa.String(255), nullable=False),
+        sa.Column("region_id", sa.String(255)),
         sa.Column("url", sa.Text, nullable=False),
         _enabled(),
-        sa.UniqueConstraint("service_id", "interface", "region_id", name="identity_endpoint_place"),
+        sa.Column("extra", Json),
+    )
+)
+
+DEFAULT_ENDPOINTS = Rows(
+    sa.Table(
+        "identity_default_endpoints",
+        metadata,
+        sa.Column("endpoint_id", sa.String(64), primary_key=True),
+        sa.Column("service_id", sa.String(64), nullable=False),
+        sa.Column("type", sa.String(255), nullable=False),
+        sa.Column("interface", sa.String(8), nullable=False),
+        sa.Column("region_id", sa.String(255), nullable=False),
+        sa.Column("url", sa.Text, nullable=False),
+        sa.UniqueConstraint("type", "interface", "region_id", name="identity_default_endpoint_place"),
+    ),
+    key="endpoint_id",
+)
+"""The endpoints as bootstrap last wrote them. A difference from the catalogue is an administrator's change."""
+
+ACCESS_RULES = Rows(
+    sa.Table(
+        "identity_access_rules",
+        metadata,
+        _id(),
+        sa.Column("user_id", sa.String(64), nullable=False, index=True),
+        sa.Column("service", sa.String(64), nullable=False),
+        sa.Column("method", sa.String(16), nullable=False),
+        sa.Column("path", sa.String(255), nullable=False),
     )
 )
 
@@ -115,6 +185,7 @@ CREDENTIALS = Rows(
         sa.Column("role_ids", Json, nullable=False),
         sa.Column("unrestricted", sa.Boolean, nullable=False, default=False),
         sa.Column("expires_at", Timestamp),
+        sa.Column("access_rule_ids", Json),
         sa.UniqueConstraint("user_id", "name", name="identity_application_credential_name"),
     )
 )

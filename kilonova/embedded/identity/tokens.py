@@ -18,7 +18,7 @@ from kilonova.core.errors import NotFound, Unauthenticated
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.model import Identity, Revocation, Scope, Token
-from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, PROJECTS, TOKENS, USERS
+from kilonova.embedded.identity.tables import ACCESS_RULES, CREDENTIALS, DOMAINS, PROJECTS, TOKENS, USERS
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -214,7 +214,17 @@ def _assemble(connection: Connection, row: Row) -> Token | None:
         issued_at=row["issued_at"],
         expires_at=row["expires_at"],
         credential=credential,
+        access_rules=load_access_rules(connection, credential) if credential else None,
     )
+
+
+def load_access_rules(connection: Connection, credential: Row) -> tuple[Row, ...] | None:
+    """Return the access rules of an application credential as the API shows them, or None if it has none."""
+    keys = credential["access_rule_ids"]
+    if not keys:
+        return None
+    rules = sorted(ACCESS_RULES.find(connection, {"id": keys}), key=lambda rule: keys.index(rule["id"]))
+    return tuple({name: value for name, value in rule.items() if name != "user_id"} for rule in rules)
 
 
 def _list_roles(connection: Connection, row: Row) -> list[Row]:

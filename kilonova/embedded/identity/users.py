@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
-from kilonova.embedded.database_access import Row
-from kilonova.embedded.identity.api_conventions import ENABLED, build_crud_ops, common_attributes, declare
+from kilonova.core import clock
+from kilonova.core.errors import Invalid
+from kilonova.embedded.database_access import BadFilter, Row
+from kilonova.embedded.identity.api_conventions import (
+    ENABLED,
+    NOTHING,
+    build_crud_ops,
+    check_unchanged,
+    common_attributes,
+    declare,
+)
 from kilonova.embedded.identity.login_throttle import user_account
 from kilonova.embedded.identity.model import Op, Request, Revocation
+from kilonova.embedded.identity.options import USER_OPTIONS, get_options, merge_options
 from kilonova.embedded.identity.policy import get_user_target
-from kilonova.embedded.identity.projects import check_domain, get_domain_values
-from kilonova.embedded.identity.tables import CREDENTIALS, GRANTS, USERS
+from kilonova.embedded.identity.projects import DOMAIN_ID, check_domain, get_domain_values
+from kilonova.embedded.identity.tables import ACCESS_RULES, CREDENTIALS, GRANTS, MEMBERSHIPS, USERS
 from kilonova.embedded.identity.tokens import BadCredentials, revoke_all
+from kilonova.embedded.list_queries import Conditions
 from kilonova.embedded.resource import crud
 from kilonova.embedded.resource.definition import Attribute, Caller, get_caller
 from kilonova.http.client_address import get_client_address
@@ -24,10 +36,14 @@ _PASSWORD = wrap(
 )
 
 
+class PasswordLocked(Invalid):
+    code, message = "password_locked", "The user has the option lock_password: only an administrator sets the password."
+
+
 def remove_user(connection: Connection, user_id: str) -> None:
-    """Delete a user with their role assignments, application credentials and tokens."""
-    GRANTS.delete(connection, {"user_id": user_id})
-    CREDENTIALS.delete(connection, {"user_id": user_id})
+    """Delete a user with their role assignments, memberships, application credentials and tokens."""
+    for rows in (GRANTS, MEMBERSHIPS, CREDENTIALS, ACCESS_RULES):
+        rows.delete(connection, {"user_id": user_id})
     revoke_all(connection, user_id=user_id)
     USERS.delete(connection, user_id)
 
@@ -50,6 +66,8 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+    merge_options(row, changes)
+    check_unchanged(row, changes, "domain_id")
     if "password_hash" in changes or not changes.get("enabled", True):
         revoke_all(c, user_id=row["id"])
     caller.events.append(Revocation(user_id=row["id"]))
@@ -71,6 +89,8 @@ def _change_password(req: Request) -> None:
     )
     if not is_valid:
         raise BadCredentials
+    if get_options(row).get("lock_password"):
+        raise PasswordLocked
     crud.update(caller, USER, row["id"], {}, {"password_hash": api.verifier.hash(body["password"])})
 
 
@@ -79,15 +99,31 @@ def _get_default_project(row: Row, req: Request) -> Any:
     return ABSENT if row["default_project_id"] is None else row["default_project_id"]
 
 
+def _filter_by_expiry(values: Sequence[str]) -> Conditions:
+    """Check a filter such as `lt:2026-01-31T12:00:00Z`. It matches no user, because passwords do not expire."""
+    for text in values:
+        word, _, rest = text.partition(":")
+        try:
+            clock.from_iso(rest if word in ("lt", "lte", "gt", "gte", "eq", "neq") else text)
+        except (ValueError, OverflowError):
+            raise BadFilter(name="password_expires_at", value=text) from None
+    return NOTHING
+
+
+_FILTERS = {"password_expires_at": _filter_by_expiry} | dict.fromkeys(
+    ("idp_id", "protocol_id", "unique_id"),
+    lambda values: NOTHING,  # there are no federated users
+)
 _ATTRIBUTES = (
     *common_attributes(255),
     ENABLED,
     Attribute("password", Str(1, 4096, null=True), column="", at={}),
-    Attribute("domain_id", Str(max=64, null=True), set="create"),
+    DOMAIN_ID,
+    USER_OPTIONS,
     Attribute("default_project_id", Str(max=64, null=True), get=_get_default_project),
     Attribute("password_expires_at", column=""),
 )
-USER = declare("user", USERS, _ATTRIBUTES, create=_create, update=_update, delete=_delete)
+USER = declare("user", USERS, _ATTRIBUTES, filters=_FILTERS, create=_create, update=_update, delete=_delete)
 OPS = (
     *build_crud_ops(USER, lambda req: req.ctx.user_id == req.path["id"], _compute_columns),
     Op("POST", "/v3/users/{user_id}/password", _change_password, policy="owner", target=get_user_target,

@@ -85,7 +85,7 @@ def create(caller: Caller, resource: Resource, bodies: Sequence[Any], given: Row
     try:
         return commit(caller, work)
     except Duplicate as error:
-        raise _build_duplicate_error(caller, resource, requested) from error
+        raise _build_duplicate_error(caller, resource, [resource.defaults | row for row in requested]) from error
 
 
 def _build_duplicate_error(
@@ -109,7 +109,7 @@ def _format_conflict(kind: str, values: Row) -> str:
     own, places = [], []
     for name, value in values.items():
         if name.endswith("_id"):
-            places.append(f"the {name.removesuffix('_id')} {value}")
+            places += [f"the {name.removesuffix('_id')} {value}"] if value else []
         else:
             own.append(value if name == "name" else f"with the {name} {value}")
     where = f" in {' and '.join(places)}" if places else ""
@@ -160,7 +160,7 @@ def _prepare_update(
     resource.conventions.may_change(caller, resource, row)
     changes = resource.conventions.accept(resource, caller, body, "update") | given
     if "extra" in resource.columns:  # preserve keys that the request omits
-        changes["extra"] = row["extra"] | changes["extra"]
+        changes["extra"] = (row["extra"] or {}) | changes["extra"]
     resource.update(c, caller, row, changes)
     return row, changes | {"updated_at": clock.utcnow(), "revision_number": row.get("revision_number", 0) + 1}
 

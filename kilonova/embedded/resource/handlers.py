@@ -23,7 +23,7 @@ def render_many(req: AnyRequest, resource: Resource, rows: list[Row], shape: str
     """Render rows as API objects for the caller, including any client-supplied `extra` attributes."""
     rendered = resource.view.render_list(rows, req, shape)
     return (
-        [row["extra"] | document for row, document in zip(rows, rendered, strict=True)]
+        [(row["extra"] or {}) | document for row, document in zip(rows, rendered, strict=True)]
         if "extra" in resource.columns
         else rendered
     )

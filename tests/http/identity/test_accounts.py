@@ -310,3 +310,25 @@ def test_what_is_not_served_is_a_clear_404(admin: IdentityClient, path: str) -> 
     answer = admin.request("GET", path.replace("{id}", "x"))
     assert answer.status == 404
     assert "not a path that this embedded service serves" in answer.body["error"]["message"]
+
+
+def test_a_locked_password_is_set_only_by_administrators(admin: IdentityClient, demo: IdentityClient) -> None:
+    path = f"/v3/users/{id_of(admin, 'users', 'demo')}"
+    admin.ok("PATCH", path, {"user": {"options": {"lock_password": True}}})
+    body = {"user": {"password": "fresh", "original_password": PASSWORD}}
+    assert demo.request("POST", f"{path}/password", body).status == 400
+    admin.ok("PATCH", path, {"user": {"password": "fresh"}})
+    login(demo, "demo", "fresh")
+
+
+def test_a_domain_takes_its_groups_roles_and_their_grants_along(admin: IdentityClient) -> None:
+    domain, before = admin.make("domain", name="d", enabled=False)["id"], admin.get("/v3/role_assignments")
+    group, role = (admin.make(noun, name="x", domain_id=domain)["id"] for noun in ("group", "role"))
+    demo, reader = id_of(admin, "users", "demo"), id_of(admin, "roles", "reader")
+    admin.ok("PUT", f"/v3/groups/{group}/users/{demo}")
+    admin.ok("PUT", f"/v3/system/groups/{group}/roles/{reader}")
+    admin.ok("PUT", f"/v3/OS-INHERIT/domains/{domain}/users/{demo}/roles/{reader}/inherited_to_projects")
+    admin.ok("DELETE", f"/v3/domains/{domain}")
+    assert admin.get("/v3/role_assignments") == before
+    assert admin.get(f"/v3/users/{demo}/groups")["groups"] == []
+    assert admin.request("GET", f"/v3/roles/{role}").status == 404

@@ -56,7 +56,7 @@ def test_a_credential_cannot_have_more_than_its_maker(admin: IdentityClient, dem
     assert make(unscoped, admin)[1].status == 400
     assert make(demo, admin, expires_at="2001-01-01T00:00:00Z")[1].status == 400
     assert make(demo, admin, expires_at="soon")[1].status == 400
-    assert make(demo, admin, access_rules=[{"path": "/"}])[1].status == 501
+    assert make(demo, admin, access_rules=[{"path": "/"}])[1].status == 400
 
 
 def test_a_restricted_credential_makes_no_others_and_cannot_be_rescoped(

@@ -106,3 +106,9 @@ def test_calls_inside_the_process_never_wait(identity: Identity) -> None:
 
     assert [enter("wrong") for _ in range(20)] == [401] * 20
     assert enter(PASSWORD) == 201
+
+
+def test_a_user_can_be_exempt_from_the_lockout(nobody: IdentityClient, admin: IdentityClient) -> None:
+    admin.make("user", name="robot", password=PASSWORD, options={"ignore_lockout_failure_attempts": True})
+    guess(nobody, name="robot")
+    assert attempt(nobody, PASSWORD, name="robot") == 201
