@@ -10,7 +10,7 @@ from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.embedded.database_access import Duplicate, Row, open_tables, transact
 from kilonova.embedded.error_formats import IMAGES as ERROR_FORMAT
-from kilonova.embedded.images import image_data, members, metadefs, quotas, schemas
+from kilonova.embedded.images import image_data, image_import, members, metadefs, quotas, schemas
 from kilonova.embedded.images.file_store import ImageFiles
 from kilonova.embedded.images.json_patch import VALIDATORS, apply
 from kilonova.embedded.images.listing import list_images
@@ -107,7 +107,9 @@ def _create(req: Request) -> Response:
         _insert(connection, row)
 
     transact(req.api.database, work)
-    return Response(render_image(req, row), headers=(("Location", f"{req.base_url}/v2/images/{row['id']}"),))
+    location = f"{req.base_url}/v2/images/{row['id']}"
+    headers = (("Location", location), ("OpenStack-image-import-methods", image_import.METHOD))
+    return Response(render_image(req, row), headers=headers)
 
 
 def _insert(connection: Connection, row: Row) -> None:
@@ -169,11 +171,9 @@ def _update_tag(req: Request) -> None:
 
 
 NOT_SERVED: tuple[UnimplementedApi, ...] = (
-    UnimplementedApi("/v2/images/{id}/import, /stage, /v2/info/import", "bytes come by PUT …/file"),
     UnimplementedApi("/v2/tasks", "nothing is done in the background", "tasks", policy="tasks_api_access",
            more={"first": "/v2/tasks", "schema": "/v2/schemas/tasks"}),
     UnimplementedApi("/v2/info/stores, /v2/stores", "there is one store"),
-    UnimplementedApi("/v2/images/{id}/actions/deactivate, /reactivate", "an image is deleted or hidden instead"),
     UnimplementedApi("/v2/images/{id}/locations", "the store is not shown"),
     UnimplementedApi("/v2/cache, /v2/cached_images, /v2/queued_images", "there is no cache to steer"),
 )  # fmt: skip
@@ -203,6 +203,7 @@ OPS: tuple[Op, ...] = (
     Op("PUT", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),
     Op("DELETE", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),
     *image_data.OPS,
+    *image_import.OPS,
     *metadefs.OPS,
     *members.OPS,
     *quotas.OPS,

@@ -21,6 +21,8 @@ RULES: dict[str, tuple[str, str]] = {
     "modify_image": ("member", _OWNER),
     "upload_image": ("member", _OWNER),
     "delete_image": ("member", _OWNER),
+    "deactivate": ("member", _OWNER),
+    "reactivate": ("member", _OWNER),
     "publicize_image": ("admin", _OWNER),
     "get_members": ("reader", _ANY),
     "get_member": ("reader", _ANY),

@@ -21,6 +21,8 @@ _CLAIM = 4 * 1024 * 1024
 
 Every upload also checks at this interval that its image still exists.
 """
+STAGED = "uploading"
+"""The status of an image whose data is complete, and waits for the import request."""
 _WITHOUT_SIGNATURE = ("ami", "aki", "ari", "ploop")
 
 
@@ -103,8 +105,10 @@ class Upload:
         return more
 
 
-def store_image_data(api: ImageContext, row: Row, source: Source, expected: int | None = None) -> None:
-    """Store the data of a `saving` image and set it to `active`; on failure, reset it to `queued`.
+def store_image_data(
+    api: ImageContext, row: Row, source: Source, expected: int | None = None, status: str = "active"
+) -> None:
+    """Store the data of a `saving` image and set it to `status`; on failure, reset it to `queued`.
 
     Raises Truncated, FormatMismatch, DeletedDuringUpload, StorageFull, or any error from reading `source`.
     """
@@ -126,7 +130,7 @@ def store_image_data(api: ImageContext, row: Row, source: Source, expected: int 
         raise DeletedDuringUpload(id=image_id) from error
     values = add_updated_at(
         {
-            "status": "active",
+            "status": status,
             "size": stored.size,
             "checksum": stored.md5,
             "os_hash_algo": "sha512",
