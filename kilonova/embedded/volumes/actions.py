@@ -9,7 +9,7 @@ from kilonova.core import clock
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import commit, fetch
 from kilonova.embedded.resource.definition import Caller, get_caller
-from kilonova.embedded.volumes import quotas
+from kilonova.embedded.volumes import quotas, volume_types
 from kilonova.embedded.volumes.api_conventions import ENTRIES, NAME, TEXT, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.attachments import (
     MIGRATING,
@@ -19,6 +19,7 @@ from kilonova.embedded.volumes.attachments import (
     remove_attachment,
     sync_volume_status,
 )
+from kilonova.embedded.volumes.backend import CREATING, REIMAGING
 from kilonova.embedded.volumes.errors import AttachmentNotFound, InvalidInput, InvalidStatus, KeyNotFound
 from kilonova.embedded.volumes.server_events import EXTENDING, build_events
 from kilonova.embedded.volumes.tables import USAGE, attachments, volumes
@@ -66,7 +67,7 @@ def _extend(req: Request) -> None:
         volume = fetch(c, caller, VOLUME, req.path["id"], lock=True)
         if size <= volume["size"]:
             raise InvalidInput(f"New size for extend must be greater than the current size, {volume['size']} GB.")
-        quotas.check(c, volume["project_id"], size, gigabytes=size - volume["size"])
+        quotas.check(c, volume["project_id"], volume["type_id"], size, gigabytes=size - volume["size"])
         events = build_events(c, volume | {"status": EXTENDING})
         _transition(
             c,
@@ -80,6 +81,31 @@ def _extend(req: Request) -> None:
         caller.events.extend(events)
 
     commit(caller, work)
+
+
+def _retype(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
+    """Change a volume's type. All types share the backend, so no migration policy leads to a migration."""
+    kind = volume_types.get_type(c, caller, body["new_type"])
+    volume_types.check_usable(kind)
+    if kind["id"] == volume["type_id"] or volume["migration_status"] == MIGRATING:
+        raise InvalidInput(f"Invalid volume: volume {volume['id']} is being migrated, or has the type already.")
+    quotas.check_retype(c, volume, kind["id"])
+    multiattach = volume_types.is_multiattach(kind)
+    statuses = ("available", "in-use") if multiattach == volume["multiattach"] else ("available",)
+    _transition(c, volume, statuses, type_id=kind["id"], multiattach=multiattach)
+
+
+def _initialize_connection(c: Connection, caller: Caller, volume: Row, body: Any) -> Row:
+    _check_connectable(c, caller, volume, body)
+    connection = caller.api.backend.connection(volume)
+    access = {"access_mode": "ro" if volume["readonly"] else "rw", "encrypted": False, "qos_specs": None}
+    return {"connection_info": connection | {"data": connection["data"] | access}}
+
+
+def _check_connectable(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
+    """Raise InvalidStatus while a volume's data is written. A connection has no state, so its end only checks this."""
+    if volume["status"] in (CREATING, REIMAGING, "maintenance"):
+        raise InvalidStatus(what="volume", id=volume["id"], wanted="ready to be connected", now=volume["status"])
 
 
 def _reserve(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
@@ -189,6 +215,8 @@ _ATTACH = Obj(
     Field("mode", Enum("rw", "ro")),
 )
 _DETACH = Obj(Field("attachment_id", Str(format="uuid", null=True)), Field("connector", Raw({})), null=True)
+_RETYPE = Obj(Field("new_type", NAME, required=True), Field("migration_policy", Enum("never", "on-demand", "", None)))
+_CONNECTOR = Obj(Field("connector", Raw({"type": ["object", "string", "null"]}), required=True))
 _RESET = Obj(
     Field("status", Enum(*_STATUSES)),
     Field("attach_status", Enum("detached", "attached")),
@@ -200,6 +228,9 @@ _RESET = Obj(
 _ROWS: dict[str, tuple[Act, Type, int]] = {
     "os-set_bootable": (_set_bootable, Obj(Field("bootable", Bool(), required=True)), 200),
     "os-update_readonly_flag": (_set_readonly, Obj(Field("readonly", Bool(), required=True)), 202),
+    "os-retype": (_retype, _RETYPE, 202),
+    "os-initialize_connection": (_initialize_connection, _CONNECTOR, 200),
+    "os-terminate_connection": (_check_connectable, _CONNECTOR, 202),
     "os-reserve": (_reserve, _NOTHING, 202),
     "os-unreserve": (_unreserve, _NOTHING, 202),
     "os-begin_detaching": (_begin_detaching, _NOTHING, 202),

@@ -21,6 +21,8 @@ from kilonova.embedded.volumes import (
     reimage,
     server_events,
     snapshots,
+    type_access,
+    type_encryption,
     upload_to_image,
     volume_types,
     volumes,
@@ -78,6 +80,7 @@ EXTENSIONS: dict[str, str] = {
     "os-vol-mig-status-attr": "VolumeMigStatusAttribute",
     "os-vol-tenant-attr": "VolumeTenantAttribute",
     "os-volume-actions": "VolumeActions",
+    "os-volume-type-access": "VolumeTypeAccess",
 }
 
 _NO_GROUPS, _NO_QOS = "volumes are not grouped", "the simulated backend has no speed to limit"
@@ -85,7 +88,6 @@ _NO_TRANSFERS, _DETAIL = "volumes stay in their project", ("/detail",)
 NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v3/backups", "there is no backup store", "backups", _DETAIL, "backup:get_all"),
     UnimplementedApi("/v3/os-hosts", "one simulated backend is not a choice of hosts"),
-    UnimplementedApi("/v3/types/{id}/os-volume-type-access", "types are public or the administrators'"),
     UnimplementedApi("/v3/groups", _NO_GROUPS, "groups", _DETAIL, "group:get_all"),
     UnimplementedApi("/v3/group_types", _NO_GROUPS, "group_types"),
     UnimplementedApi("/v3/group_snapshots", _NO_GROUPS, "group_snapshots", _DETAIL, "group:get_all_group_snapshots"),
@@ -103,9 +105,7 @@ NOT_SERVED: tuple[UnimplementedApi, ...] = (
 """Unimplemented parts of Cinder's API. Some list requests return an empty list; all others return 501."""
 
 NOT_SERVED_ACTIONS: tuple[UnimplementedApi, ...] = (
-    UnimplementedApi("os-retype", "volumes keep their type"),
-    UnimplementedApi("os-initialize_connection", "hosts connect by attachments"),
-    UnimplementedApi("os-terminate_connection", "hosts connect by attachments"),
+    UnimplementedApi("os-unmanage", "there are no volumes outside the service"),
     UnimplementedApi("os-extend_volume_completion", "volumes are extended at once"),
     UnimplementedApi("revert", "make a new volume from the snapshot"),
 )
@@ -206,6 +206,8 @@ _API_MODULES = (
     pool_migration,
     snapshots,
     volume_types,
+    type_access,
+    type_encryption,
     quotas,
 )
 OPS: tuple[Op, ...] = (

@@ -19,14 +19,18 @@ from kilonova.embedded.volumes import quotas, volume_types
 from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.backend import CREATING, Backend, get_snapshot_filename, get_volume_filename, has_job
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus
+from kilonova.embedded.volumes.scheduler_hints import HINTS, select_pool
 from kilonova.embedded.volumes.snapshots import SNAPSHOT
 from kilonova.embedded.volumes.tables import snapshots, volumes
 from kilonova.embedded.volumes.tables import types as type_rows
 from kilonova.embedded.volumes.volumes import VOLUME, ZONE
-from kilonova.http.fields import Any_, Field
 from kilonova.sql.connection import Connection
 
 _GIB = 1 << 30
+_ABSENT_FEATURES = {
+    "backup_id": "backups", "consistencygroup_id": "consistency groups", "group_id": "groups",
+    "source_replica": "replicas",
+}  # fmt: skip
 _IMAGE_KEYS = ("container_format", "disk_format", "min_disk", "min_ram", "size", "checksum")
 _IMAGE_OWN = frozenset((
     "id", "name", "status", "visibility", "owner", "tags", "created_at", "updated_at", "self", "file", "schema",
@@ -38,6 +42,9 @@ def _create(req: Request) -> Row:
     caller, body = get_caller(req), req.body["volume"]
     if not caller.project_id:
         raise InvalidInput("A volume belongs to a project: use a token that has one.")
+    for name, feature in _ABSENT_FEATURES.items():
+        if body.get(name):
+            raise InvalidInput(f"{name} cannot be set: the embedded volume service has no {feature}.")
     sources = [name for name in ("imageRef", "snapshot_id", "source_volid") if body.get(name)]
     if len(sources) > 1:
         raise InvalidInput(f"A volume has one source, not {' and '.join(sources)}.")
@@ -53,9 +60,12 @@ def _create(req: Request) -> Row:
         row = build_row(VOLUME, values | {"status": "available"})
         _inherit_from_source(c, caller, row, image)
         kind = _select_type(c, caller, row, body.get("volume_type"))
+        volume_types.check_usable(kind)
         row["type_id"] = kind["id"]
-        row["multiattach"] = bool(row["multiattach"]) or kind["extra_specs"].get("multiattach") == "<is> True"
-        quotas.check(c, row["project_id"], row["size"], volumes=1, gigabytes=row["size"])
+        if hints := req.body.get(HINTS.name):
+            row["host"] = select_pool(c, caller, hints)
+        row["multiattach"] = bool(row["multiattach"]) or volume_types.is_multiattach(kind)
+        quotas.check(c, row["project_id"], kind["id"], row["size"], volumes=1, gigabytes=row["size"])
         _provide_data(c, req.api.backend, row, image)
         VOLUME.insert(c, row)
         VOLUME.derive(c, [row])
@@ -171,5 +181,5 @@ def extract_image_properties(metadata: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in metadata.items() if name not in dropped and not name.startswith("os_glance")}
 
 
-_BODY = VOLUME.body("create").plus(Field("OS-SCH-HNT:scheduler_hints", Any_))
+_BODY = VOLUME.body("create").plus(HINTS)
 OPS: tuple[Op, ...] = (Op("POST", "/volumes", _create, policy="volume:create", body=_BODY, ok=202),)

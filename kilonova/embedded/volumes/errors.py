@@ -29,6 +29,22 @@ class TypeExists(Conflict):
     code, message = "volume_type_exists", "Volume type {name} already exists."
 
 
+class NoAccessList(NotFound):
+    code, message = "no_access_list", "Access list not available for public volume types."
+
+
+class AccessNotFound(NotFound):
+    code, message = "type_access_not_found", "Project {project_id} has no access to volume type {volume_type_id}."
+
+
+class AccessExists(Conflict):
+    code, message = "type_access_exists", "Project {project_id} already has access to volume type {volume_type_id}."
+
+
+class EncryptionNotFound(NotFound):
+    code, message = "type_encryption_not_found", "Volume type encryption for type {id} does not exist."
+
+
 class InUseByCompute(Conflict):
     code, message = "in_use_by_compute", "Attachment {id} belongs to a server: detach the volume from the server."
 
@@ -69,5 +85,5 @@ class OverLimit(KilonovaError):
     status, code = 413, "over_limit"
     message = (
         "VolumeLimitExceeded: Maximum of {limit} exceeded for quota '{name}': {used} used, {asked} asked. "
-        "An administrator raises it with: openstack quota set --{option} <number> {project}"
+        "An administrator raises it with: openstack quota set {option} <number> {project}"
     )

@@ -23,7 +23,8 @@ _WRITE = (
     "snapshot_extension:snapshot_actions:update_snapshot_status", f"{_ACTION}:upload_image",
     *(f"{_ACTION}:os-{name}" for name in (
         "set_bootable", "update_readonly_flag", "extend", "reserve", "unreserve", "begin_detaching", "roll_detaching",
-        "attach", "detach", "set_image_metadata", "unset_image_metadata")),
+        "attach", "detach", "retype", "initialize_connection", "terminate_connection",
+        "set_image_metadata", "unset_image_metadata")),
 )  # fmt: skip
 _ADMINISTER = (
     ADMINS, "volume:force_delete", f"{_ACTION}:os-force_detach", f"{_ACTION}:os-reset_status",
@@ -35,7 +36,9 @@ _ADMINISTER = (
     "volume_extension:services:index", "volume_extension:quotas:update", "volume_extension:quotas:delete",
     "volume_extension:quota_classes:get", "volume_extension:quota_classes:update",
     "volume_extension:qos_specs_manage:get_all",
-    "volume_extension:volume_type_encryption:get",
+    *(f"volume_extension:volume_type_encryption:{name}" for name in ("get", "create", "update", "delete")),
+    *(f"volume_extension:volume_type_access:{name}" for name in (
+        "get_all_for_type", "addProjectAccess", "removeProjectAccess")),
 )  # fmt: skip
 POLICY = RolePolicy(
     dict.fromkeys(_READ, WRITERS | {"reader"})

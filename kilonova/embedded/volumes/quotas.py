@@ -1,18 +1,28 @@
 """Cinder's quota, quota class and limits APIs.
 
 The limits of the quota class `default` apply to projects that have no limits of their own.
+
+A limit for one volume type is named `gigabytes_<type name>` in the API. It is stored under the type's id, so that it
+survives a renaming. Snapshots count towards the current type of their volume.
 """
 
 from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any
+
+import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.project_limits import UNLIMITED, ProjectLimits
 from kilonova.embedded.volumes.api_conventions import Op, Request
-from kilonova.embedded.volumes.errors import NotAllowed, OverLimit
+from kilonova.embedded.volumes.errors import InvalidInput, NotAllowed, OverLimit
 from kilonova.embedded.volumes.policy import ADMINS
-from kilonova.embedded.volumes.tables import USAGE, quota_classes, quotas
+from kilonova.embedded.volumes.tables import SNAPSHOTS, USAGE, VOLUMES, quota_classes, quotas, types
 from kilonova.http.fields import Bool, Field, Int, Obj, Query, Str, wrap
+from kilonova.http.validate import BodyReader
 from kilonova.sql.connection import Connection
 
 # Cinder's names and defaults; nothing here counts against the backups and groups.
@@ -21,6 +31,20 @@ DEFAULTS: dict[str, int] = {
     "per_volume_gigabytes": UNLIMITED, "groups": 10,
 }  # fmt: skip
 LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE, quota_classes)
+_PER_TYPE = ("volumes", "snapshots", "gigabytes")
+
+
+def _select_usage(table: sa.Table) -> sa.Select[Any]:
+    """Build the query for the number and size of a project's volumes or snapshots, by volume type."""
+    return (
+        sa.select(VOLUMES.c.type_id, sa.func.count(), sa.func.sum(table.c.size))
+        .select_from(table if table is VOLUMES else table.join(VOLUMES))
+        .where(table.c.project_id == sa.bindparam("project", type_=sa.String))
+        .group_by(VOLUMES.c.type_id)
+    )
+
+
+_USAGE_BY_TYPE = {"volumes": _select_usage(VOLUMES), "snapshots": _select_usage(SNAPSHOTS)}
 
 
 def get_project_usage(c: Connection, project: str) -> dict[str, int]:
@@ -28,36 +52,75 @@ def get_project_usage(c: Connection, project: str) -> dict[str, int]:
     return dict.fromkeys(DEFAULTS, 0) | USAGE.get_usage(c, project)
 
 
-def check(c: Connection, project: str, size: int, **asked: int) -> None:
+def _count_type_usage(c: Connection, project: str) -> Counter[str]:
+    """Return a project's usage of each volume type, under the stored names of the limits."""
+    used = Counter[str]()
+    for name, query in _USAGE_BY_TYPE.items():
+        for type_id, number, size in c.execute(query, {"project": project}):
+            used.update({f"{name}_{type_id}": number, f"gigabytes_{type_id}": int(size)})
+    return used
+
+
+def check(c: Connection, project: str, type_id: str, size: int, **asked: int) -> None:
     """Lock the project's quota and raise OverLimit if adding the requested amounts would exceed it.
 
+    type_id: the volume type, which may have limits of its own.
     size: the volume size to check against `per_volume_gigabytes`. Raises Duplicate if a concurrent request created the
     project's quota row first.
     """
     limits, used = LIMITS.lock_limits(c, project), get_project_usage(c, project)
     for name, amount in {"per_volume_gigabytes": size, **asked}.items():
         if limits[name] != UNLIMITED and amount > 0 and used[name] + amount > limits[name]:
-            option = name.replace("_", "-")
+            option = "--" + name.replace("_", "-")
             raise OverLimit(
                 limit=limits[name], name=name, used=used[name], asked=amount, option=option, project=project
             )
+    _check_type(c, project, limits, type_id, asked)
+
+
+def check_retype(c: Connection, volume: Row, type_id: str) -> None:
+    """Lock the project's quota and raise OverLimit if a volume would exceed the limits of its new type."""
+    project = volume["project_id"]
+    _check_type(c, project, LIMITS.lock_limits(c, project), type_id, {"volumes": 1, "gigabytes": volume["size"]})
+
+
+def _check_type(c: Connection, project: str, limits: Mapping[str, int], type_id: str, asked: Mapping[str, int]) -> None:
+    limited = {name: key for name in asked if limits.get(key := f"{name}_{type_id}", UNLIMITED) != UNLIMITED}
+    used = _count_type_usage(c, project) if limited else Counter()
+    for name, key in limited.items():
+        if used[key] + asked[name] > limits[key]:
+            kind = (types.get(c, type_id) or {}).get("name")
+            raise OverLimit(
+                limit=limits[key], name=f"{name}_{kind}", used=used[key], asked=asked[name], project=project,
+                option=f"--volume-type {kind} --{name}",
+            )  # fmt: skip
+
+
+def _list_names(c: Connection) -> dict[str, str]:
+    """Map the API's name of each limit to its stored name."""
+    per_type = {f"{name}_{kind['name']}": f"{name}_{kind['id']}" for kind in types.find(c) for name in _PER_TYPE}
+    return {name: name for name in DEFAULTS} | dict(sorted(per_type.items()))
+
+
+def _render(c: Connection, limits: Mapping[str, int]) -> Row:
+    return {name: limits.get(key, UNLIMITED) for name, key in _list_names(c).items()}
 
 
 def _show(req: Request) -> Row:
     project = _get_authorized_project(req)
     with req.api.database.read() as c:
-        limits = LIMITS.get_limits(c, project)
+        limits = _render(c, LIMITS.get_limits(c, project))
         if lists.get_query_value(req, "usage").lower() != "true":
             return {"quota_set": {"id": project, **limits}}
-        used = get_project_usage(c, project)
-    usage = {name: {"limit": limit, "in_use": used[name], "reserved": 0} for name, limit in limits.items()}
+        used, keys = get_project_usage(c, project) | _count_type_usage(c, project), _list_names(c)
+    usage = {name: {"limit": limit, "in_use": used.get(keys[name], 0), "reserved": 0} for name, limit in limits.items()}
     return {"quota_set": {"id": project, **usage}}
 
 
 def _show_defaults(req: Request) -> Row:
     project = _get_authorized_project(req)
     with req.api.database.read() as c:
-        return {"quota_set": {"id": project, **LIMITS.get_class_limits(c)}}
+        return {"quota_set": {"id": project, **_render(c, LIMITS.get_class_limits(c))}}
 
 
 def _get_authorized_project(req: Request) -> str:
@@ -68,13 +131,23 @@ def _get_authorized_project(req: Request) -> str:
     return project
 
 
-def _parse_limits(req: Request, key: str) -> Row:
-    return {name: value for name, value in req.body[key].items() if name in DEFAULTS}
+def _parse_limits(c: Connection, body: Row, schema: Obj) -> Row:
+    """Return the limits of a request under their stored names. Raises InvalidInput for an unknown limit."""
+    names = _list_names(c)
+    if unknown := sorted(body.keys() - names.keys() - {field.name for field in schema.fields}):
+        raise InvalidInput(f"Bad key(s) in quota set: {', '.join(unknown)}.")
+    return {
+        names[name]: BodyReader(Obj(Field(name, _LIMIT)), None).read({name: value})[name]
+        for name, value in body.items()
+        if name in names
+    }
 
 
 def _update(req: Request) -> Row:
-    updates = _parse_limits(req, "quota_set")
-    return {"quota_set": transact(req.api.database, lambda c: LIMITS.change(c, req.path["project"], updates))}
+    def work(c: Connection) -> Row:
+        return _render(c, LIMITS.change(c, req.path["project"], _parse_limits(c, req.body["quota_set"], _SET)))
+
+    return {"quota_set": transact(req.api.database, work)}
 
 
 def _reset(req: Request) -> None:
@@ -85,13 +158,15 @@ def _reset(req: Request) -> None:
 def _show_class(req: Request) -> Row:
     name = req.path["name"]
     with req.api.database.read() as c:
-        return {"quota_class_set": {"id": name, **LIMITS.get_class_limits(c, name)}}
+        return {"quota_class_set": {"id": name, **_render(c, LIMITS.get_class_limits(c, name))}}
 
 
 def _update_class(req: Request) -> Row:
-    updates = _parse_limits(req, "quota_class_set")
-    changed = transact(req.api.database, lambda c: LIMITS.change_class(c, req.path["name"], updates))
-    return {"quota_class_set": changed}
+    def work(c: Connection) -> Row:
+        updates = _parse_limits(c, req.body["quota_class_set"], _CLASS_SET)
+        return _render(c, LIMITS.change_class(c, req.path["name"], updates))
+
+    return {"quota_class_set": transact(req.api.database, work)}
 
 
 def _show_limits(req: Request) -> Row:
@@ -119,8 +194,8 @@ def _show_limits(req: Request) -> Row:
 
 _LIMIT = Int(UNLIMITED, 2**31 - 1)
 _NUMBERS = tuple(Field(name, _LIMIT) for name in DEFAULTS)
-_SET = Obj(*_NUMBERS, Field("tenant_id", Str()), Field("force", Bool()))
-_CLASS_SET = Obj(*_NUMBERS, Field("class_name", Str()))
+_SET = Obj(*_NUMBERS, Field("tenant_id", Str()), Field("force", Bool()), open=True)  # open for the limits of types
+_CLASS_SET = Obj(*_NUMBERS, Field("class_name", Str()), open=True)
 _ONE, _SHOW = "/os-quota-sets/{project}", "volume_extension:quotas:show"
 _CLASS, _CLASS_RULE = "/os-quota-class-sets/{name}", "volume_extension:quota_classes:"
 OPS: tuple[Op, ...] = (

@@ -54,7 +54,7 @@ def _store(c: Connection, caller: Caller, row: Row) -> None:
     if volume["status"] not in allowed:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])
     row |= {"project_id": caller.project_id, "size": volume["size"], "status": "available"}
-    quotas.check(c, row["project_id"], 0, snapshots=1, gigabytes=row["size"])
+    quotas.check(c, row["project_id"], volume["type_id"], 0, snapshots=1, gigabytes=row["size"])
     if caller.api.backend.has_data:
         row |= {"status": CREATING, "progress": "0%"}
         caller.api.backend.queue(c, "snapshot", row, get_volume_filename(volume), get_snapshot_filename(row["id"]))

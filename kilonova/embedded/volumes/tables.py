@@ -45,6 +45,13 @@ TYPES = _define_table(
     sa.Column("description", sa.String(255)),
     sa.Column("is_public", sa.Boolean, nullable=False),
     sa.Column("extra_specs", Json, nullable=False),
+    sa.Column("encryption", Json),
+)
+TYPE_ACCESS = sa.Table(
+    "volume_type_access",
+    METADATA,
+    sa.Column("volume_type_id", Uuid, sa.ForeignKey("volume_types.id", ondelete="CASCADE"), primary_key=True),
+    sa.Column("project_id", sa.String(255), primary_key=True),
 )
 VOLUMES = _define_owned_table(
     "volumes",
@@ -107,6 +114,7 @@ USAGE = ProjectUsage(
 """The resources that quotas limit. As in Cinder, snapshots count towards the gigabytes."""
 
 types = Rows(TYPES)
+type_access = Rows(TYPE_ACCESS, key="volume_type_id")
 volumes = Rows(VOLUMES, usage=USAGE)
 snapshots = Rows(SNAPSHOTS, usage=USAGE)
 attachments = Rows(ATTACHMENTS)

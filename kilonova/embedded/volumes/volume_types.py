@@ -5,15 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import sqlalchemy as sa
+
 from kilonova.core import ids
 from kilonova.embedded.database_access import Duplicate, Row, transact
-from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.crud import build_row
+from kilonova.embedded.list_queries import CALLER_PROJECT, match_columns
+from kilonova.embedded.resource import handlers, lists
+from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
 from kilonova.embedded.volumes.api_conventions import CONVENTIONS, ENTRIES, LIST, NAME, TEXT, Op, Request, parse_paging
 from kilonova.embedded.volumes.errors import InvalidInput, KeyNotFound, TypeExists, TypeNotFound
 from kilonova.embedded.volumes.policy import ADMINS
-from kilonova.embedded.volumes.tables import types, volumes
+from kilonova.embedded.volumes.tables import TYPE_ACCESS, types, volumes
 from kilonova.http.fields import Bool, wrap
 from kilonova.http.views import ABSENT
 from kilonova.sql.connection import Connection
@@ -22,6 +25,7 @@ from kilonova.sql.engine import Database
 DEFAULT = "__DEFAULT__"
 SHARED_SPEC = {"multiattach": "<is> True"}
 _USER_VISIBLE_SPECS = ("RESKEY:availability_zones", "multiattach", "replication_enabled")
+_ACCESSIBLE = sa.select(TYPE_ACCESS.c.volume_type_id).where(TYPE_ACCESS.c.project_id == CALLER_PROJECT)
 _INITIAL_TYPES: tuple[tuple[str, str, dict[str, str]], ...] = (
     (DEFAULT, "Default Volume Type", {}),
     ("multiattach", "For several servers at once", SHARED_SPEC),
@@ -42,17 +46,34 @@ def bootstrap(database: Database) -> None:
 def get_type(c: Connection, caller: Caller, key: str | None) -> Row:
     """Return the volume type with this id or name, or the default type for None.
 
-    Raises TypeNotFound if it does not exist or is private and the caller is not an administrator.
+    Raises TypeNotFound if it does not exist or is private and the caller is neither on its access list nor an
+    administrator.
     """
     key = key or DEFAULT
     row = types.get(c, key) if ids.is_uuid_like(key) else None
     volume_type = row or next(iter(types.find(c, {"name": key})), None)
-    if volume_type is None or not (volume_type["is_public"] or caller.privileged):
+    if volume_type is None:
         raise TypeNotFound(id=key)
-    return volume_type
+    try:
+        return volume_type if volume_type["is_public"] else fetch(c, caller, TYPE, volume_type["id"])
+    except TypeNotFound:
+        raise TypeNotFound(id=key) from None  # without the id of the hidden type
 
 
-def _with_resolved_type(handler: Handler) -> Handler:
+def is_multiattach(volume_type: Row) -> bool:
+    """Return whether several servers can attach a volume of this type at once."""
+    return bool(volume_type["extra_specs"].items() >= SHARED_SPEC.items())
+
+
+def check_usable(volume_type: Row) -> None:
+    """Raise InvalidInput if the service cannot provide volumes of this type."""
+    if volume_type["encryption"]:
+        raise InvalidInput(
+            f"Volume type {volume_type['name']} is encrypted, and the embedded volume service has no key manager."
+        )
+
+
+def with_resolved_type(handler: Handler) -> Handler:
     """Wrap a handler so that it first resolves the type id in the URL to a type that the caller can see.
 
     In a GET request, the id `default` means the default volume type.
@@ -93,8 +114,14 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _build_search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Build the search for all volume types visible to the caller; this list has no filters."""
-    return Search(**parse_paging(req, resource))
+    """Build the search for the volume types visible to the caller. As in Cinder, only administrators can filter."""
+    wanted = lists.get_query_value(req, "is_public", "none")
+    if wanted.lower() == "none" or not caller.privileged:
+        return Search(**parse_paging(req, resource))
+    where = types.parse_filters({"is_public": wanted})
+    if where["is_public"]:  # Cinder counts the types that the caller's project may use as public
+        return Search(everywhere=False, **parse_paging(req, resource))
+    return Search(match_columns(where), **parse_paging(req, resource))
 
 
 def _get_visible_specs(row: Row, req: Request) -> dict[str, str]:
@@ -111,21 +138,16 @@ TYPE = Resource(
         Attribute("description", TEXT),
         Attribute("is_public", Bool(), True, set="update"),
         Attribute("extra_specs", ENTRIES, {}, set="create", get=_get_visible_specs),
-        Attribute("os-volume-type-access:is_public", Bool(), True, set="create", column="is_public"),
+        Attribute("os-volume-type-access:is_public", Bool(), True, column="is_public"),
         Attribute("qos_specs_id", column="", seen_by=ADMINS,
                   get=lambda row, req: None if req.op.method == "GET" else ABSENT),
     ),
     owned=False,
-    shared={"is_public": True},
+    shared={"is_public": True, "id": _ACCESSIBLE},
     create=_create,
     update=_update,
     delete=_delete,
 )  # fmt: skip
-
-
-def _show_encryption(req: Request) -> Row:
-    """Show a type's encryption: always empty, as in Cinder for unencrypted types, since nothing is encrypted."""
-    return {}
 
 
 # -- extra specs -------------------------------------------------------------------------------------------------
@@ -177,17 +199,13 @@ OPS: tuple[Op, ...] = (
         "POST", "/types", handlers.build_create_handler(TYPE), policy=f"{_TYPE}_create", body=TYPE.body("create"),
         errors=(409,),
     ),
-    Op("GET", _ONE, _with_resolved_type(handlers.build_show_handler(TYPE)), policy=f"{_TYPE}_get"),
+    Op("GET", _ONE, with_resolved_type(handlers.build_show_handler(TYPE)), policy=f"{_TYPE}_get"),
     Op(
-        "PUT", _ONE, _with_resolved_type(handlers.build_update_handler(TYPE)), policy=f"{_TYPE}_update",
+        "PUT", _ONE, with_resolved_type(handlers.build_update_handler(TYPE)), policy=f"{_TYPE}_update",
         body=TYPE.body("update", min=1,
     ),
        errors=(409,)),
-    Op("DELETE", _ONE, _with_resolved_type(handlers.build_delete_handler(TYPE)), policy=f"{_TYPE}_delete", ok=202),
-    Op(
-        "GET", f"{_ONE}/encryption", _with_resolved_type(_show_encryption),
-        policy="volume_extension:volume_type_encryption:get",
-    ),
+    Op("DELETE", _ONE, with_resolved_type(handlers.build_delete_handler(TYPE)), policy=f"{_TYPE}_delete", ok=202),
     Op("GET", _SPECS, _list_specs, policy=f"{_EXTRA}:index"),
     Op("POST", _SPECS, _add_specs, policy=_EXTRA, body=wrap("extra_specs", ENTRIES)),
     Op("GET", f"{_SPECS}/{{key}}", _show_spec, policy=f"{_EXTRA}:index"),

@@ -31,7 +31,7 @@ from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus, Volume
 from kilonova.embedded.volumes.metadata import build_metadata_ops
 from kilonova.embedded.volumes.policy import ADMINS
 from kilonova.embedded.volumes.tables import attachments, snapshots, types, volumes
-from kilonova.http.fields import Bool, Int, Query, Str
+from kilonova.http.fields import Bool, Int, Query
 from kilonova.http.views import ABSENT, Out, View, item
 from kilonova.sql.connection import Connection
 
@@ -154,7 +154,6 @@ def _get_none(row: Row, req: Request) -> None:
     """Return None, for attributes of features that the backend does not have."""
 
 
-_EMPTY = Str(0, 0, null=True)
 _BRIEF = View("volume", Out("id", item("id")), Out("name", item("name")), Out("links", build_links_getter("volumes")))
 VOLUME = Resource(
     "volume", "volumes", volumes, VolumeNotFound, CONVENTIONS,
@@ -173,9 +172,10 @@ VOLUME = Resource(
         Attribute("project_id", TEXT, set="create", at=HIDDEN),
         Attribute("status", TEXT, set="create"),
         Attribute("attach_status", TEXT, set="create", at=HIDDEN),
-        Attribute("backup_id", _EMPTY, set="create", at=HIDDEN),
-        Attribute("consistencygroup_id", _EMPTY, set="create", get=_get_none),
-        Attribute("group_id", _EMPTY, set="create", get=_get_none, since="3.13"),
+        Attribute("backup_id", TEXT, set="create", at=HIDDEN),
+        Attribute("source_replica", TEXT, set="create", at=HIDDEN),
+        Attribute("consistencygroup_id", TEXT, set="create", get=_get_none),
+        Attribute("group_id", TEXT, set="create", get=_get_none, since="3.13"),
         Attribute("bootable", default=False, get=lambda row, req: str(row["bootable"]).lower()),
         Attribute("name_id", at=HIDDEN),
         Attribute("readonly", at=HIDDEN),

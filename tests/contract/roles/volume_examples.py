@@ -11,6 +11,8 @@ _ACTION = "POST /v3/volumes/{id}/action "
 _VOLUME = {"volume": {"size": 1, "metadata": {"colour": "colour"}}}
 _ATTACHMENT = {"attachment": {"volume_uuid": "<lone volume>", "connector": {"host": "sim-0001"}}}
 _SNAPSHOT = {"snapshot": {"volume_id": "<lone volume>"}}
+_PRIVATE = {"volume_type": {"name": "<new>", "os-volume-type-access:is_public": False}}
+_ENCRYPTION = {"encryption": {"provider": "luks", "control_location": "front-end"}}
 _LABEL = {"metadata": {"colour": "colour"}}
 
 THINGS = {
@@ -33,6 +35,11 @@ THINGS = {
                          once=True),
     "type": ResourceRecipe(f"{_OWN}/types", {"volume_type": {"name": "<new>", "extra_specs": {"multiattach": "x"}}},
                   "volume_type.id", by="admin"),
+    "private type": ResourceRecipe(f"{_OWN}/types", _PRIVATE, "volume_type.id", by="admin"),
+    "lone type": ResourceRecipe(f"{_OWN}/types", _PRIVATE, "volume_type.id", by="admin", once=True),
+    "access": ResourceRecipe(f"{_OWN}/types/<private type>/action", {"addProjectAccess": {"project": "nobody"}},
+                             "=<private type>", by="admin"),
+    "encryption": ResourceRecipe(f"{_OWN}/types/<private type>/encryption", _ENCRYPTION, "=provider", by="admin"),
     "spec": ResourceRecipe(f"{_OWN}/types/<type>/extra_specs", {"extra_specs": {"multiattach": "multiattach"}},
                   "extra_specs.multiattach", by="admin"),
 }  # fmt: skip
@@ -48,6 +55,11 @@ PATHS = {
     "/v3/snapshots/{id}/metadata/{key}": f"{_OWN}/snapshots/<snapshot>/metadata/<snapshot label>",
     "/v3/types/{id}": f"{_OWN}/types/<type>",
     "/v3/types/{id}/extra_specs/{key}": f"{_OWN}/types/<type>/extra_specs/<spec>",
+    "/v3/types/{id}/os-volume-type-access": f"{_OWN}/types/<private type>/os-volume-type-access",
+    "POST /v3/types/{id}/action addProjectAccess": f"{_OWN}/types/<lone type>/action",
+    "POST /v3/types/{id}/action removeProjectAccess": f"{_OWN}/types/<access>/action",
+    "POST /v3/types/{id}/encryption": f"{_OWN}/types/<lone type>/encryption",
+    "/v3/types/{id}/encryption/{key}": f"{_OWN}/types/<private type>/encryption/<encryption>",
     "/v3/os-quota-sets/{project}": f"{_OWN}/os-quota-sets/<project>",
     "PUT /v3/os-quota-sets/{project}": f"{_OWN}/os-quota-sets/nobody",
     "DELETE /v3/os-quota-sets/{project}": f"{_OWN}/os-quota-sets/nobody",
@@ -58,6 +70,7 @@ PATHS = {
         "lone": (
             "os-extend",
             "os-reimage",
+            "os-retype",
             "os-volume_upload_image",
             "os-reserve",
             "os-attach",
@@ -81,6 +94,13 @@ BODIES = {
     f"{_ACTION}os-reimage": {"image_id": "<image>"},
     f"{_ACTION}os-migrate_volume": {"host": "kilonova@simulated#second"},
     f"{_ACTION}os-migrate_volume_completion": {"new_volume": "<volume>"},
+    f"{_ACTION}os-retype": {"new_type": "multiattach"},
+    f"{_ACTION}os-initialize_connection": {"connector": {}},
+    f"{_ACTION}os-terminate_connection": {"connector": {}},
+    "POST /v3/types/{id}/action addProjectAccess": {"project": "nobody"},
+    "POST /v3/types/{id}/action removeProjectAccess": {"project": "nobody"},
+    "POST /v3/types/{id}/encryption": _ENCRYPTION,
+    "PUT /v3/types/{id}/encryption/{key}": _ENCRYPTION,
     f"{_ACTION}os-attach": {"mountpoint": "/dev/vdb"},
     f"{_ACTION}os-reset_status": {"status": "available"},
     f"{_ACTION}os-set_image_metadata": {"metadata": {"colour": "red"}},
@@ -116,5 +136,8 @@ EXAMPLES = Examples(
     BODIES,
     REFUSALS,
     versions=VERSIONS,
-    ends={"POST /v3/snapshots/{id}/action os-force_delete": "snapshot"},
+    ends={
+        "POST /v3/snapshots/{id}/action os-force_delete": "snapshot",
+        "POST /v3/types/{id}/action removeProjectAccess": "access",
+    },
 )

@@ -266,7 +266,10 @@ def test_types_are_used_by_name_and_made_by_administrators_only(demo: Any, admin
 
 def test_what_is_not_served_says_so(demo: Any) -> None:
     key = demo.make()["id"]
-    for method, path, body in (("GET", "/capabilities/x", None), ("POST", f"/volumes/{key}/action", {"os-retype": {}})):
+    for method, path, body in (
+        ("GET", "/capabilities/x", None),
+        ("POST", f"/volumes/{key}/action", {"os-unmanage": {}}),
+    ):
         status, document = demo.call(method, path, body)
         assert (status, list(document)) == (501, ["notImplemented"])
     assert demo.call("GET", "/nowhere")[0] == 404
