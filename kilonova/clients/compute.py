@@ -18,6 +18,8 @@ class Compute(Protocol):
 
     def get_attachment_id(self, server: str, volume: str) -> str | None: ...
 
+    def list_zones(self) -> list[str]: ...
+
 
 class HttpCompute:
     """The compute service over its REST API. The endpoint ends in `/v2.1`."""
@@ -53,3 +55,7 @@ class HttpCompute:
             return None
         attachment_id: str | None = self._rest.expect(response)["volumeAttachment"]["attachment_id"]
         return attachment_id
+
+    def list_zones(self) -> list[str]:
+        """Return the names of the availability zones that have hypervisors."""
+        return [zone["zoneName"] for zone in self._rest.get("/os-availability-zone")["availabilityZoneInfo"]]

@@ -148,6 +148,10 @@ class ComputeCallbacks:
         """Return the id of a volume's attachment to a server, or None if it is not attached."""
         return self._compute.get_attachment_id(server, volume)
 
+    def list_zones(self) -> list[str]:
+        """Return the names of compute's availability zones."""
+        return self._compute.list_zones()
+
 
 def mount_apps(
     apps: Mapping[str, WsgiApp],

@@ -48,6 +48,10 @@ class Compute(Notifier, Protocol):
         """Return the id of the attachment that a server uses for a volume, or None if it is not attached."""
         ...
 
+    def list_zones(self) -> list[str]:
+        """Return the names of compute's availability zones."""
+        ...
+
 
 Images = Callable[[Context, str], Mapping[str, Any]]
 """A function that fetches an image from the Image API with the caller's token. Raises NotFound."""
@@ -60,6 +64,7 @@ class VolumeContext:
     emit: queues events for the compute service without blocking.
     swap: asks the compute service to copy a server's attached volume to a new volume.
     get_attachment_id: returns the id of the attachment that a server uses for a volume.
+    list_zones: returns compute's availability zones, which the backend serves besides its own.
     image_service: the target of volume uploads; None if volumes are simulated and have no data.
     """
 
@@ -68,6 +73,7 @@ class VolumeContext:
     emit: Callable[[Sequence[Event]], None]
     swap: Callable[[str, str, str], None]
     get_attachment_id: Callable[[str, str], str | None]
+    list_zones: Callable[[], list[str]]
     backend: Backend
     image_service: ImageService | None
 

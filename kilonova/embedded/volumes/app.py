@@ -139,7 +139,11 @@ def _list_versions(req: Request) -> Row:
 
 
 def _list_zones(req: Request) -> Row:
-    return {"availabilityZoneInfo": [{"zoneName": ZONE, "zoneState": {"available": True}}]}
+    return {
+        "availabilityZoneInfo": [
+            {"zoneName": zone, "zoneState": {"available": True}} for zone in volumes.list_zones(req)
+        ]
+    }
 
 
 def _list_services(req: Request) -> Row:
@@ -265,6 +269,7 @@ def make_app(
                 emit=emit,
                 swap=_reject_swap if compute is None else compute.swap_volume,
                 get_attachment_id=(lambda _server, _volume: None) if compute is None else compute.get_attachment_id,
+                list_zones=lambda: [] if compute is None else compute.list_zones(),
                 backend=backend,
                 image_service=files.images if files else None,
             ),

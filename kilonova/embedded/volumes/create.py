@@ -23,7 +23,7 @@ from kilonova.embedded.volumes.scheduler_hints import HINTS, select_pool
 from kilonova.embedded.volumes.snapshots import SNAPSHOT
 from kilonova.embedded.volumes.tables import snapshots, volumes
 from kilonova.embedded.volumes.tables import types as type_rows
-from kilonova.embedded.volumes.volumes import VOLUME, ZONE
+from kilonova.embedded.volumes.volumes import VOLUME, ZONE, list_zones
 from kilonova.sql.connection import Connection
 
 _GIB = 1 << 30
@@ -48,13 +48,14 @@ def _create(req: Request) -> Row:
     sources = [name for name in ("imageRef", "snapshot_id", "source_volid") if body.get(name)]
     if len(sources) > 1:
         raise InvalidInput(f"A volume has one source, not {' and '.join(sources)}.")
-    if body.get("availability_zone") not in (None, ZONE):
-        raise InvalidInput(f"Availability zone '{body['availability_zone']}' is invalid; there is '{ZONE}'.")
+    zone = body.get("availability_zone")
+    if zone not in (None, ZONE) and zone not in (zones := list_zones(req)):
+        raise InvalidInput(f"Availability zone '{zone}' is invalid; the zones are {', '.join(zones)}.")
     image = fetch_active_image(req, body["imageRef"]) if body.get("imageRef") else None
     if image is not None and (snapshot := _find_root_snapshot(image)):
         image, body = None, {**body, "imageRef": None, "snapshot_id": snapshot}
     values = VOLUME.conventions.accept(VOLUME, caller, body, "create")
-    values |= {"project_id": caller.project_id, "user_id": caller.user_id or "", "availability_zone": ZONE}
+    values |= {"project_id": caller.project_id, "user_id": caller.user_id or ""}
 
     def work(c: Connection) -> Row:
         row = build_row(VOLUME, values | {"status": "available"})
@@ -115,11 +116,12 @@ def fetch_active_image(req: Request, reference: str) -> Mapping[str, Any]:
 
 
 def _inherit_from_source(c: Connection, caller: Caller, row: Row, image: Mapping[str, Any] | None) -> None:
-    """Set a new volume's size, bootable flag and image metadata from its source.
+    """Set a new volume's size, zone, bootable flag and image metadata from its source.
 
     Raises InvalidInput if the size is missing or too small.
     """
     source = _load_source(c, caller, row)
+    row["availability_zone"] = row["availability_zone"] or (source["availability_zone"] if source else ZONE)
     if source is not None:
         row |= {"bootable": source["bootable"], "image_metadata": source["image_metadata"]}
         row["size"] = row["size"] or source["size"]

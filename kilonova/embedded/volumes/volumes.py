@@ -42,6 +42,11 @@ ZONE = "nova"
 DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing")
 
 
+def list_zones(req: Request) -> list[str]:
+    """Return the availability zones of volumes: the default zone, and those of compute. This calls compute."""
+    return sorted({ZONE, *req.api.list_zones()})
+
+
 # -- status ------------------------------------------------------------------------------------------------------
 
 _TRANSITIONAL_STATUSES = ("reserved", "attaching", "detaching", "extending", "downloading", CREATING, UPLOADING)
