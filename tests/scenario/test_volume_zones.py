@@ -1,19 +1,29 @@
-"""The embedded volume service serves the availability zones of compute."""
+"""`[cinder] cross_az_attach = false`: servers have only volumes of their own availability zone."""
 
-from tests.scenario.running_cloud import VOLUME, start_cloud
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.databases import CloudDatabases
+from tests.scenario.running_cloud import boot, image, start_cloud, volume, wait_for_volume_status
+
+ELSEWHERE = "the server is in east, the volume in nova"
 
 
-def test_a_volume_and_its_copy_are_in_a_zone_of_compute(tmp_path):
-    with start_cloud(tmp_path / "cloud") as cloud:
+def test_servers_and_volumes_stay_in_one_zone(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases, config="[cinder]\ncross_az_attach = false\n") as here:
+        admin, demo = here.admin.at("2.96"), here.demo.at("2.96")
+        aggregate = {"aggregate": {"name": "east", "availability_zone": "east"}}
+        made = admin.ok("POST", "/os-aggregates", aggregate)["aggregate"]["id"]
+        admin.ok("POST", f"/os-aggregates/{made}/action", {"add_host": {"host": "sim-0001"}})
+        disk = volume(demo, imageRef=image(demo))
+        first = {"uuid": disk, "source_type": "volume", "destination_type": "volume", "boot_index": 0}
+        wanted = {"name": "s", "flavorRef": "42", "networks": "none", "block_device_mapping_v2": [first]}
 
-        def create(**values):
-            return cloud.demo.request("POST", "/volumes", {"volume": {"size": 1} | values}, service=VOLUME)
+        assert ELSEWHERE in demo.refused(400, "POST", "/servers", {"server": wanted | {"availability_zone": "east"}})
+        server = boot(demo, networks="none", availability_zone="east")["id"]
+        body = {"volumeAttachment": {"volumeId": disk}}
+        assert ELSEWHERE in demo.refused(400, "POST", f"/servers/{server}/os-volume_attachments", body)
 
-        assert create(availability_zone="east").status == 400
-        east = cloud.admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "a", "availability_zone": "east"}})
-        cloud.admin.ok("POST", f"/os-aggregates/{east['aggregate']['id']}/action", {"add_host": {"host": "sim-0001"}})
-        zones = cloud.demo.get("/os-availability-zone", service=VOLUME)["availabilityZoneInfo"]
-        assert [zone["zoneName"] for zone in zones] == ["east", "nova"]
-        source = create(availability_zone="east").body["volume"]["id"]
-        made = [create(source_volid=source), create()]
-        assert [one.body["volume"]["availability_zone"] for one in made] == ["east", "nova"]
+        boot(demo, **wanted, availability_zone="nova")
+        wait_for_volume_status(demo, disk, "in-use")
