@@ -9,7 +9,15 @@ from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Duplicate, Row
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
 from kilonova.embedded.identity.model import Op, Request
-from kilonova.embedded.identity.tables import DOMAINS, LIMITS, PROJECTS, REGIONS, REGISTERED_LIMITS, SERVICES
+from kilonova.embedded.identity.tables import (
+    DEFAULT_ENDPOINTS,
+    DOMAINS,
+    LIMITS,
+    PROJECTS,
+    REGIONS,
+    REGISTERED_LIMITS,
+    SERVICES,
+)
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
@@ -80,8 +88,25 @@ def _delete_registered(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _check_not_in_use(c: Connection, row: Row) -> None:
-    if LIMITS.find(c, {name: row[name] for name in _KEY_COLUMNS}):
+    limits = LIMITS.find(c, {"service_id": row["service_id"], "resource_name": row["resource_name"]})
+    regions = {limit["region_id"] for limit in limits}
+    if any(_find_registered_id(c, row | {"region_id": region}) == row["id"] for region in regions):
         raise LimitInUse
+
+
+def _find_registered_id(c: Connection, limit: Row) -> str | None:
+    """Return the id of the registered limit that a project's limit overrides, if there is one.
+
+    Keystone requires the same region in both. Bootstrap registers the image service's limits without a region, and
+    Terraform always sends one, so these limits also count as registered in the deployment's region.
+    """
+    key = {name: limit[name] for name in _KEY_COLUMNS}
+    found = REGISTERED_LIMITS.find(c, key)
+    if not found and DEFAULT_ENDPOINTS.any(
+        c, {"type": "image"} | {name: key[name] for name in ("service_id", "region_id")}
+    ):
+        found = REGISTERED_LIMITS.find(c, key | {"region_id": None})
+    return found[0]["id"] if found else None
 
 
 # -- limits of projects ------------------------------------------------------------------------------------------
@@ -91,7 +116,7 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     if (row["project_id"] is None) == (row["domain_id"] is None):
         raise UnknownReference(noun="project or domain", id="(exactly one is needed)")
     _check_references(c, row)
-    if not REGISTERED_LIMITS.find(c, {name: row[name] for name in _KEY_COLUMNS}):
+    if _find_registered_id(c, row) is None:
         raise NotRegistered(**row)
     _insert_new(c, LIMIT, row, (*_KEY_COLUMNS, "project_id", "domain_id"))
 

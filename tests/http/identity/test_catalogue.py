@@ -54,3 +54,13 @@ def test_an_added_service_is_found_and_needs_a_project_for_its_placeholder(
     assert DirectTokens(identity, "nova").endpoint(["key-manager"], ["internal"], None, None) == OWN
     catalogue = login(admin, "admin", scope={"system": {"all": True}}).get("/v3/auth/catalog")["catalog"]
     assert [[row["url"] for row in entry["endpoints"]] for entry in catalogue if entry["id"] == service] == [[OWN]]
+
+
+def test_a_default_image_limit_is_overridden_in_the_default_region(identity: Identity, admin: IdentityClient) -> None:
+    start(identity)
+    (registered,) = admin.get("/v3/registered_limits")["registered_limits"]
+    limit = {name: registered[name] for name in ("service_id", "resource_name")}
+    limit |= {"project_id": id_of(admin, "projects", "demo"), "resource_limit": 1}
+    for region, status in ((admin.make("region")["id"], 403), ("RegionOne", 201)):
+        assert admin.request("POST", "/v3/limits", {"limits": [limit | {"region_id": region}]}).status == status
+    assert admin.request("DELETE", f"/v3/registered_limits/{registered['id']}").status == 409
