@@ -44,7 +44,8 @@ def test_code_that_connects_by_itself_gets_the_cloud_of_the_test(cloud, kilonova
 
 @pytest.mark.kilonova(cloud_file="cloud.yaml")
 def test_a_cloud_file_gives_the_names(cloud, kilonova_lab):
-    assert cloud.create_server("web", image="Ubuntu 24.04", flavor="gp.small", wait=True, auto_ip=False).status == "ACTIVE"
+    server = cloud.create_server("web", image="Ubuntu 24.04", flavor="gp.small", wait=True, auto_ip=False)
+    assert server.status == "ACTIVE"
     assert cloud.current_project.name == "shop"
 
 def test_commands(cloud, kilonova_lab, monkeypatch, capsys):
