@@ -273,12 +273,14 @@ class EmbeddedServices:
         bandwidth = HostBandwidth(
             database, clients.placement, bandwidth=options.host_bandwidth, packet_rate=options.host_packet_rate
         )
+        compute = self._create_compute_client(compute_url, "neutron")
         net = network.make_app(
             database,
-            notifier=self._create_compute_client(compute_url, "neutron"),
+            notifier=compute,
             auth_uri=self._identity.url,
             guaranteed=bandwidth.request_sync,
             has_dataplane=self.settings.has_dataplane,
+            list_compute_zones=compute.list_zones,
         )
         self.network = net.api
         if self.settings.starter_networks:

@@ -27,9 +27,9 @@ PLAIN: Final = Scenario(
 """`create` has a volume, a user's port and a server group, too, and fails on the first host."""
 
 MAX_COUNTS: Final = {
-    "a server with a port": (112, 15),
-    "create": (326, 48),
-    "create without a host": (62, 6),
+    "a server with a port": (111, 15),
+    "create": (327, 48),
+    "create without a host": (61, 6),
     "build_with_accelerators": (102, 16),
     "delete": (69, 13),
     "delete without a host": (35, 8),
@@ -60,8 +60,8 @@ MAX_COUNTS: Final = {
     "extend-volume": (25, 4),
     "swap-volume": (82, 12),
     "assisted_snapshot": (12, 4),
-    "attach-interface": (39, 6),
-    "attach a port": (58, 8),
+    "attach-interface": (38, 6),
+    "attach a port": (59, 8),
     "attach a port with bandwidth": (83, 8),
     "detach a port with bandwidth": (70, 9),
     "detach-interface": (43, 8),
@@ -87,7 +87,7 @@ MAX_COUNTS: Final = {
     "confirm-after-reset": (37, 4),
     "evacuate": (205, 24),
     "change-cell": (73, 10),
-    "delete_volumes": (84, 14),
+    "delete_volumes": (83, 14),
     "mirror_aggregates": (35, 6),
     "forget_host": (29, 6),
     "follow_caching": (11, 4),

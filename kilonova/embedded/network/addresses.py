@@ -101,17 +101,19 @@ def choose(
     requested: Sequence[FixedIp] | None,
     held: Sequence[FixedIp] = (),
     versions: tuple[int, ...] = (4, 6),
+    owner: str = "",
 ) -> list[FixedIp]:
     """Choose a port's fixed IPs: the requested ones, or by default one per IP version in `versions`.
 
-    held: the port's current addresses, which may be requested again. Writes only the subnets' search cursors. Raises
-    IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork, InvalidIpForSubnet or SubnetNotFound.
+    held: the port's current addresses, which may be requested again.
+    owner: the port's `device_owner`, which the service types of a subnet must allow unless the subnet is requested.
+    Writes only the subnets' search cursors. Raises IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork,
+    InvalidIpForSubnet or SubnetNotFound.
     """
     network_subnets = list_subnets(c, network_id, lock=True)
     if requested is None:
-        return _choose_per_version(
-            c, network_id, [row for row in network_subnets if row["ip_version"] in versions], mac
-        )
+        candidates = [row for row in network_subnets if row["ip_version"] in versions]
+        return _choose_per_version(c, network_id, _select_by_service_type(network_id, candidates, owner), mac)
     chosen: list[FixedIp] = []
     free = [fixed for fixed in held if fixed not in requested]
     for requested_ip in requested:
@@ -126,6 +128,17 @@ def choose(
             free.remove(reused)
         chosen.append(reused or _choose_free_ip(c, network_id, [subnet], mac))
     return chosen
+
+
+def _select_by_service_type(network_id: str, candidates: list[Row], owner: str) -> list[Row]:
+    """Return the subnets that are reserved for this device owner, and then those without service types."""
+    reserved = [row for row in candidates if owner in (row["service_types"] or ())]
+    usable = reserved + [row for row in candidates if not row["service_types"]]
+    if candidates and not usable:
+        raise errors.IpAddressGenerationFailure(
+            f"No subnet of network {network_id} has a service type for the device owner '{owner}'."
+        )
+    return usable
 
 
 def _choose_per_version(c: Connection, network_id: str, network_subnets: list[Row], mac: str) -> list[FixedIp]:

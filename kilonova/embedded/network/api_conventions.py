@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,11 +13,11 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event
-from kilonova.embedded.list_queries import Conditions, match_columns
+from kilonova.embedded.list_queries import Conditions, condition, match_columns
 from kilonova.embedded.network import errors, quotas
-from kilonova.embedded.network.field_types import PROJECT, TEXT
+from kilonova.embedded.network.field_types import FLAG, PROJECT, TEXT
 from kilonova.embedded.network.tag_filters import TAG_FILTERS, filter_by_tags
-from kilonova.embedded.resource import lists
+from kilonova.embedded.resource import crud, lists
 from kilonova.embedded.resource.definition import (
     REQUIRED,
     WRITERS,
@@ -26,12 +27,14 @@ from kilonova.embedded.resource.definition import (
     Resource,
     Search,
     When,
+    get_caller,
 )
 from kilonova.embedded.resource.handlers import parse_fields
 from kilonova.embedded.resource.policy import RolePolicy
 from kilonova.http import operation
 from kilonova.http.validate import BodyInvalid
 from kilonova.http.views import Getter
+from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.sql.paging import Keys
 
@@ -59,6 +62,7 @@ class NetworkContext:
 
     emit: a function that queues events for compute without blocking.
     guaranteed: a callback for when a QoS guarantee or a physical network is added.
+    list_compute_zones: a function that asks compute for the names of its availability zones.
 
     has_dataplane: True if the guests are real VMs; the data plane then decides when a server's port is ACTIVE.
     changed: an event that is set after each write request if `has_dataplane`, to wake the data plane.
@@ -69,6 +73,7 @@ class NetworkContext:
     auto_cidr: str
     guaranteed: Callable[[], None] = lambda: None
     has_dataplane: bool = False
+    list_compute_zones: Callable[[], Collection[str]] = tuple
     changed: threading.Event = field(default_factory=threading.Event)
 
 
@@ -91,6 +96,45 @@ def require_owner(caller: Caller, resource: Resource, row: Row) -> None:
     require_writer(caller, resource)
     if not (caller.manages_all(resource) or row["project_id"] == caller.project_id):
         raise errors.PolicyNotAuthorized(action=f"changing {resource.name} {row['id']}")
+
+
+def check_revision(caller: Caller, row: Row) -> None:
+    """Raise RevisionNumberConstraintFailed if the request's `If-Match` header names another revision of the resource.
+
+    Raises HTTPBadRequest for a header that is neither `*` nor `revision_number=N`.
+    """
+    if caller.if_match in (None, "*"):
+        return
+    match = _IF_MATCH.fullmatch(caller.if_match or "")
+    if match is None or "revision_number" not in row:
+        raise errors.HTTPBadRequest("If-Match takes revision_number=N, for a resource that has revisions.")
+    if int(match[1]) != row["revision_number"]:
+        raise errors.RevisionNumberConstraintFailed(expected=int(match[1]), current=row["revision_number"])
+
+
+_IF_MATCH = re.compile(r'"?revision_number=([0-9]{1,18})"?')
+
+
+def store_revision(c: Connection, resource: Resource, row: Row, changes: Row) -> Row:
+    """Store changes to a locked resource as its next revision, and return the new row."""
+    changes = changes | {"updated_at": clock.utcnow(), "revision_number": row["revision_number"] + 1}
+    resource.rows.update(c, row["id"], changes)
+    return row | changes
+
+
+def change_resource(req: Request, resource: Resource, get_changes: Callable[[Connection, Caller, Row], Row]) -> Row:
+    """Lock the resource in the URL path, store the changes that a function computes, and return the new row."""
+    caller = get_caller(req)
+
+    def work(c: Connection) -> Row:
+        row = crud.fetch(c, caller, resource, req.path["id"], lock=True)
+        resource.conventions.may_change(caller, resource, row)
+        check_revision(caller, row)
+        row = store_revision(c, resource, row, get_changes(c, caller, row))
+        resource.derive(c, [row])
+        return row
+
+    return crud.commit(caller, work)
 
 
 # -- bodies ------------------------------------------------------------------------------------------------------
@@ -183,6 +227,19 @@ def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     )
 
 
+def filter_by_default(values: Sequence[str]) -> Conditions:
+    """Parse the list filter of an `is_default` column that holds true or null."""
+    return match_columns({"is_default": FLAG.read(values[-1]) or None})
+
+
+def match_nothing(values: Sequence[str]) -> Conditions:
+    """Return the list filter for an attribute that is null in every resource."""
+    return _NOTHING
+
+
+_NOTHING = condition("test", sa.false())
+
+
 def _has_column_type(resource: Resource, attribute: Attribute, *types: type[sa.types.TypeEngine[Any]]) -> bool:
     return isinstance(resource.rows.table.c[attribute.stored].type, types)
 
@@ -209,18 +266,31 @@ def _build_time_getter(name: str) -> Getter:
     return lambda row, req: clock.iso_z(row[name])
 
 
-CONVENTIONS = Conventions(parse_body, build_search, lists.render_page, require_owner, require_owner, quotas.check)
-STANDARD = (
+CONVENTIONS = Conventions(
+    parse_body,
+    build_search,
+    lists.render_page,
+    require_owner,
+    require_owner,
+    quotas.check,
+    check_precondition=check_revision,
+)
+OWNED = (
     Attribute("id"),
     Attribute("project_id", PROJECT, set="create"),
     Attribute("tenant_id", PROJECT, set="create", column="project_id"),
+)
+"""Attributes of every resource."""
+STANDARD = (
+    *OWNED,
     Attribute("description", TEXT, ""),
     Attribute("created_at", get=_build_time_getter("created_at")),
     Attribute("updated_at", get=_build_time_getter("updated_at")),
     Attribute("revision_number"),
 )
-"""Attributes of every resource."""
+"""Attributes of resources that have revisions."""
+NAME = Attribute("name", TEXT, "")
 TAGS = Attribute("tags", default=[], get=lambda row, req: row["tags"] or [])
 """The `tags` attribute, which only the tags API can change."""
-NAMED = (*STANDARD, Attribute("name", TEXT, ""), TAGS)
+NAMED = (*STANDARD, NAME, TAGS)
 """Attributes of resources that have a name."""

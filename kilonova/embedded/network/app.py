@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -10,7 +10,20 @@ from typing import Any
 from kilonova.embedded import error_formats
 from kilonova.embedded.database_access import Row, open_tables
 from kilonova.embedded.external_events import AppWithEvents, Notifier, Outbox
-from kilonova.embedded.network import bindings, errors, qos, quotas, routers, security_groups, tags, topology
+from kilonova.embedded.network import (
+    address_groups,
+    availability_zones,
+    bindings,
+    errors,
+    qos,
+    quotas,
+    routers,
+    security_groups,
+    subnet_pools,
+    tags,
+    topology,
+)
+from kilonova.embedded.network.address_groups import ADDRESS_GROUP
 from kilonova.embedded.network.api_conventions import POLICY, NetworkContext, Op, Request
 from kilonova.embedded.network.floating_ips import FLOATING_IP
 from kilonova.embedded.network.networks import NETWORK, SUBNET
@@ -20,6 +33,7 @@ from kilonova.embedded.network.qos import QOS_POLICY
 from kilonova.embedded.network.rbac import RBAC_POLICY
 from kilonova.embedded.network.routers import ROUTER
 from kilonova.embedded.network.security_groups import GROUP, RULE
+from kilonova.embedded.network.subnet_pools import ADDRESS_SCOPE, SUBNET_POOL
 from kilonova.embedded.network.tables import METADATA
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import Handler, Resource, get_caller
@@ -28,27 +42,42 @@ from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Any_, Field, Obj, Query
 from kilonova.sql.engine import Database
 
-RESOURCES: tuple[Resource, ...] = (NETWORK, SUBNET, PORT, ROUTER, FLOATING_IP, GROUP, RULE, QOS_POLICY, RBAC_POLICY)
+RESOURCES: tuple[Resource, ...] = (
+    NETWORK, SUBNET, PORT, ROUTER, FLOATING_IP, GROUP, RULE, QOS_POLICY, RBAC_POLICY, SUBNET_POOL, ADDRESS_SCOPE,
+    ADDRESS_GROUP,
+)  # fmt: skip
 
 # alias: name. Implemented extensions only: clients and test suites choose their features by this list.
 EXTENSIONS: dict[str, str] = {
+    "address-group": "Address group",
+    "address-scope": "Address scope",
     "allowed-address-pairs": "Allowed Address Pairs",
     "auto-allocated-topology": "Auto Allocated Topology Services",
+    "availability_zone": "Availability Zone",
+    "availability_zone_filter": "Availability Zone Filter Extension",
     "binding": "Port Binding",
     "binding-extended": "Port Bindings Extended",
+    "default-subnetpools": "Default Subnetpools",
+    "dns-domain-ports": "dns_domain for ports",
     "dns-integration": "DNS Integration",
+    "ext-gw-mode": "Neutron L3 Configurable external gateway mode",
+    "dvr": "Distributed Virtual Router",
     "external-net": "Neutron external network",
     "extra_dhcp_opt": "Neutron Extra DHCP options",
     "extraroute": "Neutron Extra Route",
-    "ext-gw-mode": "Neutron L3 Configurable external gateway mode",
+    "extraroute-atomic": "Atomically add/remove extra routes",
     "filter-validation": "Filter parameters validation",
+    "fip-port-details": "Floating IP Port Details Extension",
     "ip_allocation": "IP Allocation",
+    "l3-ha": "HA Router extension",
+    "multi-provider": "Multi Provider Network",
     "net-mtu": "Network MTU",
     "net-mtu-writable": "Network MTU (writable)",
+    "network_availability_zone": "Network Availability Zone",
     "pagination": "Pagination support",
-    "port-security": "Port Security",
     "port-resource-request": "Port Resource Request",
     "port-resource-request-groups": "Port Resource Request Groups",
+    "port-security": "Port Security",
     "project-id": "project_id field enabled",
     "provider": "Provider Network",
     "qos": "Quality of Service",
@@ -56,15 +85,23 @@ EXTENSIONS: dict[str, str] = {
     "qos-bw-minimum-ingress": "Ingress direction for QoS minimum bandwidth rule",
     "qos-default": "QoS default policy",
     "qos-fip": "Floating IP QoS",
+    "qos-gateway-ip": "Router gateway IP QoS",
     "qos-port-network-policy": "QoS Port Network Policy",
     "qos-pps-minimum": "QoS minimum packet rate rules",
     "qos-rule-type-details": "Details of QoS rule types",
     "quota_details": "Quota details management support",
     "quotas": "Quota management support",
+    "rbac-address-group": "Add address_group type to RBAC",
+    "rbac-address-scope": "Add address_scope type to RBAC",
+    "rbac-policies": "RBAC Policies",
     "rbac-security-groups": "Add security_group type to network RBAC",
+    "rbac-subnetpool": "Add subnetpool type to RBAC",
+    "revision-if-match": "If-Match constraints based on revision_number",
     "router": "Neutron L3 Router",
+    "router_availability_zone": "Router Availability Zone",
     "security-group": "security-group",
     "security-groups-normalized-cidr": "Normalized CIDR field for security group rules",
+    "security-groups-remote-address-group": "Remote address group id field for security group rules",
     "security-groups-shared-filtering": "Security group filtering on the shared field",
     "sorting": "Sorting support",
     "standard-attr-description": "standard-attr-description",
@@ -72,6 +109,12 @@ EXTENSIONS: dict[str, str] = {
     "standard-attr-tag": "Tag support for resources with standard attribute",
     "standard-attr-timestamp": "Resource timestamps",
     "stateful-security-group": "Stateful security group",
+    "subnet-dns-publish-fixed-ip": "Subnet DNS publish fixed IP",
+    "subnet-service-types": "Subnet service types",
+    "subnet_allocation": "Subnet Allocation",
+    "subnetpool-prefix-ops": "Subnet Pool Prefix Operations",
+    "tag-creation": "Tag creation extension",
+    "vlan-transparent": "Vlantransparent",
 }
 
 _NO_AGENTS = "the network of simulated guests has no agents"
@@ -79,12 +122,8 @@ NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v2.0/agents", _NO_AGENTS, "agents"),
     UnimplementedApi("/v2.0/routers/{id}/l3-agents", _NO_AGENTS, "agents", policy="get_l3-agents"),
     UnimplementedApi("/v2.0/networks/{id}/dhcp-agents", _NO_AGENTS, "agents", policy="get_dhcp-agents"),
-    UnimplementedApi("/v2.0/availability_zones", "networks are not placed in zones", "availability_zones"),
     UnimplementedApi("/v2.0/trunks", "no trunk ports: the alias trunk is not listed", "trunks"),
-    UnimplementedApi("/v2.0/subnetpools", "ranges are given with the subnet", "subnetpools"),
-    UnimplementedApi("/v2.0/address-scopes", "no subnet pools, so no scopes of them", "address_scopes"),
-    UnimplementedApi("/v2.0/address-groups", "rules name a range or a group", "address_groups"),
-    UnimplementedApi("/v2.0/segments", "a network has one segment"),
+    UnimplementedApi("/v2.0/segments", "segments are given with their network"),
     UnimplementedApi("/v2.0/network-ip-availabilities", "use is seen by listing ports"),
     UnimplementedApi("/v2.0/service-providers", "there is one implementation of everything", "service_providers"),
     UnimplementedApi("/v2.0/flavors", "there is one implementation of everything", "flavors"),
@@ -145,9 +184,9 @@ def _build_ops(resource: Resource) -> tuple[Op, ...]:
             item_path,
             handlers.build_update_handler(resource),
             body=update_body,
-            errors=(409, 500) if resource is PORT else (409,),
+            errors=(409, 412, 500) if resource is PORT else (409, 412),
         ),
-        Op("DELETE", item_path, handlers.build_delete_handler(resource), ok=204, errors=(409,)),
+        Op("DELETE", item_path, handlers.build_delete_handler(resource), ok=204, errors=(409, 412)),
     )
     return tuple(op for op in rows if op.method != "PUT" or resource is not RULE)
 
@@ -210,6 +249,10 @@ OPS: tuple[Op, ...] = (
     *tags.build_ops(QOS_POLICY, "/v2.0/policies/{id}"),  # Neutron's path; programs for Kilonova 0.1 use the other
     *qos.OPS,
     *bindings.OPS,
+    *routers.OPS,
+    *subnet_pools.OPS,
+    *address_groups.OPS,
+    *availability_zones.OPS,
     Op("PUT", "/v2.0/routers/{id}/add_router_interface",
        lambda req: routers.add_interface(get_caller(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
     Op("PUT", "/v2.0/routers/{id}/remove_router_interface",
@@ -257,16 +300,18 @@ def make_app(
     auth_uri: str = "",
     guaranteed: Callable[[], None] = lambda: None,
     has_dataplane: bool = False,
+    list_compute_zones: Callable[[], Collection[str]] = tuple,
 ) -> NetworkApp:
     """Create the network service's tables, correct its quota usage, and return its WSGI application.
 
     notifier: sends port events to compute, once the service is started.
     guaranteed: a callback for when a QoS guarantee or a physical network is added.
     has_dataplane: True if the guests are real VMs, whose traffic a data plane carries.
+    list_compute_zones: returns the names of compute's availability zones, which networks and routers have too.
     """
     open_tables(database, METADATA, "network")
     quotas.LIMITS.correct_usage(database)
     outbox = Outbox(notifier)
-    api = NetworkContext(database, outbox.put, auto_cidr, guaranteed, has_dataplane)
+    api = NetworkContext(database, outbox.put, auto_cidr, guaranteed, has_dataplane, list_compute_zones)
     service = HttpService("network", (*OPS, *REFUSED), api, error_formats.NETWORK, policy=POLICY, auth_uri=auth_uri)
     return NetworkApp(App(service), outbox, partial(list_recent_plug_events, database), api)

@@ -65,7 +65,7 @@ class RbacPolicyNotFound(NotFound):
 
 
 class RbacPolicyInUse(Conflict):
-    code, message = "rbac_policy_in_use", "Ports of another project depend on this policy for security group {id}."
+    code, message = "rbac_policy_in_use", "Other projects depend on this policy for their access to {id}."
 
 
 class DuplicateRbacPolicy(Conflict):
@@ -102,6 +102,10 @@ class ExtensionNotFound(NotFound):
 
 class NetworkInUse(Conflict):
     code, message = "network_in_use", "Network {id}: There are one or more ports still in use on the network."
+
+
+class ExternalNetworkInUse(Conflict):
+    code, message = "external_network_in_use", "Network {id} has gateways of routers; it must stay external."
 
 
 class SubnetInUse(Conflict):
@@ -192,6 +196,10 @@ class RouterInterfaceInUseByFloatingIP(Conflict):
     code, message = "interface_in_use", "A floating IP needs the interface of router {id} on subnet {subnet}."
 
 
+class RouterInterfaceInUseByRoute(Conflict):
+    code, message = "interface_has_route", "A route needs the interface of router {id} on subnet {subnet}."
+
+
 class RouterExternalGatewayInUseByFloatingIp(Conflict):
     code, message = "gateway_in_use", "A floating IP needs the gateway of router {id}."
 
@@ -243,3 +251,79 @@ class OverQuota(Conflict):
 
 class AutoAllocationFailure(Conflict):
     code, message = "auto_allocation_failure", "No topology can be made: {reason}."
+
+
+class RevisionNumberConstraintFailed(Conflict):
+    status, code, message = 412, "revision_mismatch", "Constrained to {expected}, but current revision is {current}"
+
+
+class AvailabilityZoneNotFound(NotFound):
+    code, message = "network_zone_not_found", "AvailabilityZone {zone} could not be found."
+
+
+class AddressScopeNotFound(NotFound):
+    code, message = "address_scope_not_found", "Address scope {id} could not be found."
+
+
+class AddressScopeInUse(Conflict):
+    code, message = "address_scope_in_use", "Address scope {id} still has subnet pools."
+
+
+class AddressScopeUpdateError(Invalid):
+    code, message = "address_scope_stays_shared", "Address scope {id} is shared, and cannot be unshared."
+
+
+class AddressScopePrefixConflict(Conflict):
+    code, message = "address_scope_overlap", "The prefixes overlap with those of another pool in address scope {id}."
+
+
+class SubnetPoolNotFound(NotFound):
+    code, message = "subnet_pool_not_found", "Subnet pool {id} could not be found."
+
+
+class SubnetPoolDeleteError(Invalid):
+    code, message = "subnet_pool_in_use", "Subnet pool {id} still has subnets."
+
+
+class IllegalSubnetPoolPrefixBounds(Invalid):
+    code = "subnet_pool_bounds"
+    message = "The minimum, default and maximum prefix length ({min}, {default}, {max}) must ascend, up to {limit}."
+
+
+class IllegalSubnetPoolPrefixUpdate(Invalid):
+    code, message = "subnet_pool_prefixes", "The prefixes of the subnet pool cannot be changed: {reason}."
+
+
+class SubnetPoolQuotaExceeded(Conflict):
+    code = "subnet_pool_quota"
+    message = "A project may allocate at most {quota} × /{unit} from subnet pool {id} (default_quota)."
+
+
+class SubnetAllocationError(Conflict):
+    code, message = "subnet_pool_exhausted", "Subnet pool {id} has no free range {range}."
+
+
+class NetworkSubnetPoolAffinityError(Invalid):
+    code = "subnet_pool_affinity"
+    message = "Subnets hosted on the same network must be allocated from the same subnet pool."
+
+
+class NetworkAddressScopeAffinityError(Invalid):
+    code = "address_scope_affinity"
+    message = "The subnets of a network must be in one address scope for each IP version."
+
+
+class AddressGroupNotFound(NotFound):
+    code, message = "address_group_not_found", "Address group {id} could not be found."
+
+
+class AddressGroupInUse(Conflict):
+    code, message = "address_group_in_use", "Security group rules still refer to address group {id}."
+
+
+class AddressesAlreadyExist(Invalid):
+    code, message = "addresses_exist", "Address group {id} has {addresses} already."
+
+
+class AddressesNotFound(NotFound):
+    code, message = "addresses_not_found", "Address group {id} does not have {addresses}."

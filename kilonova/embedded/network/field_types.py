@@ -93,12 +93,14 @@ FLAG = Converted(
     Enum(True, False, 1, 0, "1", "0", "true", "True", "TRUE", "false", "False", "FALSE"),
     lambda value: str(value).lower() in ("true", "1"),
 )
+IP_VERSION = Converted(Enum(4, 6, "4", "6"), int)
 UUID = Converted(fields.UUID, ids.canonical_uuid)
 UUID_OR_NONE = Converted(nullable(fields.UUID), ids.canonical_uuid)
 ADDRESS = fields.IP
 ADDRESS_OR_NONE = Converted(_or_empty("ip"), lambda value: normalize_ip(value) if value else None)
 IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), normalize_ip)
 CIDR = Converted(Str(format="cidr"), _normalize_cidr)
+CIDR_OR_NONE = Converted(Str(format="cidr", null=True), _normalize_cidr)
 PREFIX_OR_NONE = Converted(_or_empty("cidr"), lambda value: str(ipaddress.ip_interface(value)) if value else None)
 """A CIDR whose host bits are preserved, such as 192.0.2.7/24."""
 ADDRESS_OR_PREFIX = Converted(

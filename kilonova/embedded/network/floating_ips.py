@@ -117,6 +117,17 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
     ports.delete(c, row["own_port_id"])
 
 
+_PORT_DETAILS = ("name", "network_id", "mac_address", "admin_state_up", "status", "device_id", "device_owner")
+
+
+def _derive(c: Connection, rows: list[Row]) -> None:
+    port_ids = {row["port_id"] for row in rows} - {None}
+    found = ports.find(c, {"id": port_ids}) if port_ids else ()
+    details = {port["id"]: {name: port[name] for name in _PORT_DETAILS} for port in found}
+    for row in rows:
+        row["port_details"] = details.get(row["port_id"])
+
+
 FLOATING_IP = Resource(
     "floatingip", "floatingips", floating_ips, errors.FloatingIPNotFound, CONVENTIONS,
     (
@@ -127,6 +138,7 @@ FLOATING_IP = Resource(
         Attribute("subnet_id", UUID_OR_NONE, set="create", seen_by=ADMINS, column=""),
         Attribute("port_id", UUID_OR_NONE),
         Attribute("fixed_ip_address", IPV4_OR_NONE),
+        Attribute("port_details", column=""),
         Attribute("router_id"),
         Attribute("qos_policy_id", UUID_OR_NONE),
         Attribute("dns_name", dns.NAME, "", set="create"),
@@ -136,4 +148,5 @@ FLOATING_IP = Resource(
     create=_create,
     update=_update,
     delete=_delete,
+    derive=_derive,
 )  # fmt: skip

@@ -8,26 +8,29 @@ import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import CALLER_PROJECT
-from kilonova.embedded.network import addresses, dns, errors, field_types, qos
-from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, NAMED
+from kilonova.embedded.network import addresses, dns, errors, field_types, qos, segments, sharing, subnet_pools
+from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, NAMED, match_nothing
+from kilonova.embedded.network.availability_zones import ZONE_ATTRIBUTES, ZONED_CONVENTIONS
 from kilonova.embedded.network.tables import (
     NETWORKS,
-    PORTS,
+    SUBNET_POOLS,
     SUBNETS,
     allocations,
     floating_ips,
     networks,
     ports,
+    rbac_policies,
     subnets,
 )
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.http.fields import Enum, Field, Int, Null, Obj
+from kilonova.http.fields import Enum, Field, Int, Null, Obj, Str
 from kilonova.sql.connection import Connection
 
 _NO_GATEWAY_GIVEN = "default"
 _SUBNETS_IN = (
-    sa.select(SUBNETS.c.network_id, SUBNETS.c.id)
+    sa.select(SUBNETS.c.network_id, SUBNETS.c.id, SUBNETS.c.ip_version, SUBNET_POOLS.c.address_scope_id)
+    .outerjoin(SUBNET_POOLS)
     .where(SUBNETS.c.network_id.in_(sa.bindparam("networks", type_=sa.String, expanding=True)))
     .order_by(SUBNETS.c.created_at, SUBNETS.c.id)
 )
@@ -37,33 +40,32 @@ _SUBNETS_IN = (
 
 
 def _create_network(c: Connection, caller: Caller, row: Row) -> None:
-    kind, physical, segment = row["network_type"], row["physical_network"], row["segmentation_id"]
-    if kind == "vlan" and (physical is None or segment is None or segment > 4094):
-        raise errors.InvalidInput(reason="a vlan network needs a physical network and a segmentation id up to 4094")
-    if kind == "flat" and (physical is None or segment is not None):
-        raise errors.InvalidInput(reason="a flat network has a physical network and no segmentation id")
-    if kind not in ("vlan", "flat") and physical is not None:
-        raise errors.InvalidInput(reason=f"a {kind} network has no physical network")
+    segments.complete(c, row)
     qos.check_usable(c, caller, row)
     row["qos_policy_id"] = row["qos_policy_id"] or qos.find_default_id(c, row["project_id"])
     NETWORK.insert(c, row)
-    if physical is not None:
+    if row["external"]:
+        sharing.grant_to_all(c, "network", sharing.EXTERNAL, row)
+    if row["physical_network"] is not None:
         caller.api.guaranteed()
 
 
 def _update_network(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     _update_qos_policy(c, caller, row, changes)
-    if row["shared"] and changes.get("shared") is False:
-        foreign = c.execute(
-            sa.select(PORTS.c.id)
-            .where(PORTS.c.network_id == row["id"], PORTS.c.project_id.not_in(("", row["project_id"])))
-            .limit(1)
-        ).first()
-        if foreign:
-            raise errors.NetworkInUse("Other projects have ports on the network; it must stay shared.")
-    becomes_internal = row["external"] and changes.get("external") is False
-    if becomes_internal and floating_ips.any(c, {"floating_network_id": row["id"]}):
+    segments.apply_changes(row, changes)
+    if changes.get("external") and not row["external"]:
+        sharing.grant_to_all(c, "network", sharing.EXTERNAL, row)
+    elif row["external"] and changes.get("external") is False:
+        check_can_become_internal(c, row)
+        rbac_policies.delete(c, {"object_id": row["id"], "action": sharing.EXTERNAL})
+
+
+def check_can_become_internal(c: Connection, row: Row) -> None:
+    """Raise NetworkInUse while an external network has floating IPs, or ExternalNetworkInUse while it has routers."""
+    if floating_ips.any(c, {"floating_network_id": row["id"]}):
         raise errors.NetworkInUse("The network has floating IPs; it must stay external.")
+    if sharing.list_users(c, "network", sharing.EXTERNAL, row["id"]):
+        raise errors.ExternalNetworkInUse(id=row["id"])
 
 
 def _update_qos_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
@@ -82,20 +84,20 @@ def delete_network(c: Connection, caller: Caller, row: Row) -> None:
     if ports.any(c, {"network_id": row["id"]}):
         raise errors.NetworkInUse(id=row["id"])
     subnets.delete(c, {"network_id": row["id"]})
-    networks.remove(c, row)
+    sharing.delete_with_policies(c, NETWORK, row)
 
 
 def _derive_network(c: Connection, rows: list[Row]) -> None:
-    subnet_ids: dict[str, list[str]] = {row["id"]: [] for row in rows}
-    if subnet_ids:
-        for network, subnet in c.execute(_SUBNETS_IN, {"networks": list(subnet_ids)}):
-            subnet_ids[network].append(subnet)
+    by_id = {row["id"]: row for row in rows}
     for row in rows:
-        row["subnets"] = subnet_ids[row["id"]]
+        row["subnets"] = []
+    for network, subnet, version, scope in c.execute(_SUBNETS_IN, {"networks": list(by_id)}) if rows else ():
+        by_id[network]["subnets"].append(subnet)
+        by_id[network][f"ipv{version}_address_scope"] = scope
 
 
-NETWORK = Resource(
-    "network", "networks", networks, errors.NetworkNotFound, CONVENTIONS,
+NETWORK = sharing.make_shareable("network", Resource(
+    "network", "networks", networks, errors.NetworkNotFound, ZONED_CONVENTIONS,
     (
         *NAMED,
         Attribute("admin_state_up", field_types.FLAG, True),
@@ -105,12 +107,9 @@ NETWORK = Resource(
         Attribute("is_default", field_types.FLAG, False, set_by=ADMINS),
         Attribute("port_security_enabled", field_types.FLAG, True),
         Attribute("mtu", Int(68, 9216), 1500),
-        Attribute("provider:network_type", Enum("local", "flat", "vlan", "vxlan", "gre", "geneve"), "local",
-                  set="create", set_by=ADMINS, seen_by=ADMINS, column="network_type"),
-        Attribute("provider:physical_network", field_types.text(64, null=True),
-                  set="create", set_by=ADMINS, seen_by=ADMINS, column="physical_network"),
-        Attribute("provider:segmentation_id", Int(1, 2**24 - 1, null=True),
-                  set="create", set_by=ADMINS, seen_by=ADMINS, column="segmentation_id"),
+        Attribute("vlan_transparent", field_types.FLAG, False, set="create"),
+        *segments.PROVIDER_ATTRIBUTES,
+        *ZONE_ATTRIBUTES,
         Attribute("qos_policy_id", field_types.UUID_OR_NONE),
         Attribute("dns_domain", dns.ZONE, ""),
         Attribute("subnets", default=(), column=""),
@@ -118,12 +117,11 @@ NETWORK = Resource(
         Attribute("ipv6_address_scope", column=""),
     ),
     services="see",
-    shared={"shared": True, "external": True},
     create=_create_network,
     update=_update_network,
     delete=delete_network,
     derive=_derive_network,
-)  # fmt: skip
+))  # fmt: skip
 
 
 # -- subnets -----------------------------------------------------------------------------------------------------
@@ -135,10 +133,14 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.PolicyNotAuthorized(action=f"making a subnet on network {network['id']}")
     if network["project_id"] != row["project_id"] and not caller.privileged:
         raise errors.PolicyNotAuthorized(action="making a subnet for another project")
+    neighbours = [
+        other for other in addresses.list_subnets(c, network["id"]) if other["ip_version"] == row["ip_version"]
+    ]
+    _choose_cidr(c, caller, row, neighbours)
     cidr = ipaddress.ip_network(row["cidr"])
     _check_family(row, cidr)
-    for other in addresses.list_subnets(c, network["id"]):
-        if cidr.version == other["ip_version"] and cidr.overlaps(ipaddress.ip_network(other["cidr"])):
+    for other in neighbours:
+        if cidr.overlaps(ipaddress.ip_network(other["cidr"])):
             raise errors.InvalidInput(
                 reason=f"Requested subnet with cidr: {cidr} for network: {network['id']} overlaps with another subnet"
             )
@@ -152,9 +154,24 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
     SUBNET.insert(c, row)
 
 
-def _check_family(row: Row, cidr: addresses.Network) -> None:
-    if cidr.version != row["ip_version"]:
+def _choose_cidr(c: Connection, caller: Caller, row: Row, neighbours: list[Row]) -> None:
+    """Allocate a new subnet's CIDR from the pool that it requests; without a pool, the request must have a CIDR."""
+    cidr, length = row["cidr"], row.get("prefixlen")
+    if cidr is not None and length is not None:
+        raise errors.HTTPBadRequest("Only one of cidr and prefixlen may be given.")
+    if cidr is not None and ipaddress.ip_network(cidr).version != row["ip_version"]:
         raise errors.InvalidInput(reason=f"the range {cidr} is not of IP version {row['ip_version']}")
+    if cidr is None and row["allocation_pools"]:
+        raise errors.HTTPBadRequest("allocation_pools need a cidr.")
+    pool = subnet_pools.find_for_subnet(c, caller, row)
+    if pool is None and cidr is None:
+        raise errors.HTTPBadRequest("A subnet needs a cidr, a subnetpool_id or use_default_subnetpool.")
+    subnet_pools.check_affinity(c, pool, neighbours)
+    if pool is not None:
+        row |= {"subnetpool_id": pool["id"], "cidr": subnet_pools.allocate(c, pool, row["project_id"], cidr, length)}
+
+
+def _check_family(row: Row, cidr: addresses.Network) -> None:
     modes = row["ipv6_ra_mode"], row["ipv6_address_mode"]
     if cidr.prefixlen == 0:
         raise errors.InvalidInput(reason="a range of the whole address space cannot be a subnet")
@@ -204,14 +221,15 @@ def _delete_subnet(c: Connection, caller: Caller, row: Row) -> None:
 
 
 _POOL = Obj(Field("start", field_types.ADDRESS, required=True), Field("end", field_types.ADDRESS, required=True))
+_SERVICE_TYPE = Str(max=255, pattern=r"^(compute|network|neutron):[^\x00]*$")
 _MODE = Enum(None, "slaac", "dhcpv6-stateful", "dhcpv6-stateless")
 SUBNET = Resource(
     "subnet", "subnets", subnets, errors.SubnetNotFound, CONVENTIONS,
     (
         *NAMED,
         Attribute("network_id", field_types.UUID, REQUIRED, set="create"),
-        Attribute("ip_version", Int(4, 6), REQUIRED, set="create"),
-        Attribute("cidr", field_types.CIDR, REQUIRED, set="create"),
+        Attribute("ip_version", field_types.IP_VERSION, REQUIRED, set="create"),
+        Attribute("cidr", field_types.CIDR_OR_NONE, set="create"),
         Attribute("gateway_ip", field_types.ADDRESS_OR_NONE, _NO_GATEWAY_GIVEN),
         Attribute("allocation_pools", field_types.List(_POOL, null=True)),
         Attribute("enable_dhcp", field_types.FLAG, True),
@@ -219,15 +237,21 @@ SUBNET = Resource(
         Attribute("host_routes", field_types.List(field_types.ROUTE, 20, full=errors.HostRoutesExhausted), ()),
         Attribute("ipv6_ra_mode", _MODE, set="create"),
         Attribute("ipv6_address_mode", _MODE, set="create"),
-        Attribute("subnetpool_id", Null, set="create", column=""),
-        Attribute("service_types", default=(), column=""),
+        Attribute("subnetpool_id", field_types.UUID_OR_NONE, set="create"),
+        Attribute("prefixlen", Int(0, 128), set="create", column="", at={}),
+        Attribute("use_default_subnetpool", field_types.FLAG, False, set="create", column="", at={}),
+        Attribute("service_types", field_types.List(_SERVICE_TYPE, merge=True), [], set_by=ADMINS,
+                  get=lambda row, req: row["service_types"] or []),
+        Attribute("dns_publish_fixed_ip", field_types.FLAG, False),
+        Attribute("segment_id", Null, column="", seen_by=ADMINS),
     ),
     services="see",
     shared={
         "network_id": sa.select(NETWORKS.c.id).where(
-            sa.or_(NETWORKS.c.project_id == CALLER_PROJECT, NETWORKS.c.shared, NETWORKS.c.external)
+            sa.or_(NETWORKS.c.project_id == CALLER_PROJECT, NETWORKS.c.id.in_(sharing.select_granted("network")))
         )
     },
+    filters={"segment_id": match_nothing},
     create=_create_subnet,
     update=_update_subnet,
     delete=_delete_subnet,

@@ -14,7 +14,18 @@ from kilonova.core import ids
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
-from kilonova.embedded.network import addresses, dns, errors, field_types, port_resources, qos, security_groups, sr_iov
+from kilonova.embedded.network import (
+    addresses,
+    dhcp_options,
+    dns,
+    errors,
+    field_types,
+    port_resources,
+    qos,
+    security_groups,
+    sharing,
+    sr_iov,
+)
 from kilonova.embedded.network.api_conventions import (
     ADMINS,
     CONVENTIONS,
@@ -144,13 +155,14 @@ def _add_events(caller: Caller, old: Row, new: Row) -> None:
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     network = fetch(c, caller, NETWORK, row["network_id"], lock=True)  # locked: its QoS policy must not change now
     owns_network = caller.manages_all(PORT) or network["project_id"] == caller.project_id
-    if not (owns_network or network["shared"]):
+    if not (owns_network or sharing.is_shared_with(c, network, caller.project_id)):
         raise errors.PolicyNotAuthorized(action=f"making a port on external network {network['id']}")
     _check_owner(caller, row)
     if not owns_network:
         _check_new_addresses(row)
     _resolve_security(c, caller, network, row, owns_network)
     qos.check_usable(c, caller, row)
+    row["extra_dhcp_opts"] = dhcp_options.merge((), row["extra_dhcp_opts"])
     add(c, network, row, link_is_up=not caller.api.has_dataplane)
     if belongs_to_server(row) and row["status"] == "ACTIVE":
         caller.events.append(build_event("network-vif-plugged", row))
@@ -168,7 +180,9 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
     elif ports.find(c, {"network_id": network["id"], "mac_address": row["mac_address"]}):
         raise errors.MacAddressInUse(mac=row["mac_address"], network=network["id"])
     row["ip_allocation"] = "none" if row["fixed_ips"] == [] else "immediate"
-    row["fixed_ips"] = addresses.choose(c, network["id"], row["mac_address"], row["fixed_ips"], (), versions)
+    row["fixed_ips"] = addresses.choose(
+        c, network["id"], row["mac_address"], row["fixed_ips"], (), versions, row["device_owner"]
+    )
     row |= {"status": _compute_status(row, link_is_up), "qos_network_policy_id": network["qos_policy_id"]}
     PORT.insert(c, row)
     addresses.assign(c, row["id"], row["fixed_ips"])
@@ -266,8 +280,10 @@ def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
             raise errors.PortBound(id=row["id"])
     _change_security(c, caller, row, changes)
     _change_policy(c, caller, row, changes)
+    if "extra_dhcp_opts" in changes:
+        changes["extra_dhcp_opts"] = dhcp_options.merge(row["extra_dhcp_opts"], changes["extra_dhcp_opts"])
     if "fixed_ips" in changes:
-        _change_addresses(c, row, changes)
+        change_addresses(c, row, changes)
     if changes.get("binding_vnic_type", row["binding_vnic_type"]) != row["binding_vnic_type"] and _is_bound(row):
         raise errors.PortInUse(id=row["id"], device=row["device_id"])
     if (host := changes.get("binding_host_id")) and inactive_bindings.any(c, {"port_id": row["id"], "host": host}):
@@ -305,7 +321,8 @@ def _change_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> Non
         qos.check_unreserved(c, port=row["id"])
 
 
-def _change_addresses(c: Connection, row: Row, changes: Row) -> None:
+def change_addresses(c: Connection, row: Row, changes: Row) -> None:
+    """Allocate the `fixed_ips` that `changes` requests for a port, and replace the request by the result."""
     old = row["fixed_ips"]
     new = addresses.choose(c, row["network_id"], row["mac_address"], changes["fixed_ips"], old)
     removed = [fixed for fixed in old if fixed not in new]
@@ -386,11 +403,6 @@ _IN_GROUPS = sa.select(PORT_GROUPS.c.port_id).where(
 
 _FIXED = Obj(*field_types.FIXED_IP.fields, min=1)
 _PAIR = Obj(Field("ip_address", field_types.ADDRESS_OR_PREFIX, required=True), Field("mac_address", field_types.MAC))
-_DHCP_OPTION = Obj(
-    Field("opt_name", field_types.text(64), required=True),
-    Field("opt_value", field_types.text(null=True)),
-    Field("ip_version", Enum(4, 6, "4", "6")),
-)
 PORT = Resource(
     "port", "ports", ports, errors.PortNotFound,
     replace(CONVENTIONS, may_delete=lambda caller, resource, row: require_writer(caller, resource)),
@@ -406,7 +418,7 @@ PORT = Resource(
         Attribute("security_groups", field_types.List(field_types.UUID, merge=True, null=True)),
         Attribute("port_security_enabled", field_types.FLAG),
         Attribute("allowed_address_pairs", field_types.List(_PAIR, 10, full=errors.AllowedAddressPairExhausted), ()),
-        Attribute("extra_dhcp_opts", field_types.List(_DHCP_OPTION), ()),
+        Attribute("extra_dhcp_opts", dhcp_options.OPTIONS, ()),
         Attribute("binding:vnic_type", Enum(*VNIC_TYPES), "normal", column="binding_vnic_type"),
         # Null unbinds, as compute services ask for it.
         Attribute("binding:host_id", Converted(field_types.text(null=True), str, ""), "",
@@ -417,6 +429,7 @@ PORT = Resource(
         Attribute("binding:vif_details", seen_by=SERVICES, column="", get=_build_vif_getter("vif_details")),
         Attribute("ip_allocation", default="immediate"),
         Attribute("dns_name", dns.NAME, ""),
+        Attribute("dns_domain", dns.ZONE, ""),
         Attribute("dns_assignment", column="", get=lambda row, req: dns.build_assignment(row)),
         Attribute("qos_policy_id", field_types.UUID_OR_NONE),
         Attribute("qos_network_policy_id"),

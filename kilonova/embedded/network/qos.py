@@ -14,9 +14,19 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.list_queries import Conditions, match_columns
-from kilonova.embedded.network import errors
-from kilonova.embedded.network.api_conventions import CONVENTIONS, MANAGERS, NAMED, POLICY, Op, Request, require_owner
+from kilonova.embedded.list_queries import match_columns
+from kilonova.embedded.network import errors, sharing
+from kilonova.embedded.network.api_conventions import (
+    CONVENTIONS,
+    MANAGERS,
+    NAMED,
+    POLICY,
+    Op,
+    Request,
+    build_search,
+    filter_by_default,
+    require_owner,
+)
 from kilonova.embedded.network.field_types import FLAG
 from kilonova.embedded.network.tables import (
     FLOATING_IPS,
@@ -26,7 +36,7 @@ from kilonova.embedded.network.tables import (
     qos_policies,
     qos_rules,
 )
-from kilonova.embedded.resource import crud, handlers
+from kilonova.embedded.resource import crud, handlers, lists
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, When, get_caller
 from kilonova.http.fields import Any_, Enum, Field, Int, Obj, Query
@@ -134,18 +144,13 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
         user = c.execute(sa.select(table.c.id).where(table.c.qos_policy_id == row["id"]).limit(1)).scalar()
         if user is not None:
             raise errors.QosPolicyInUse(id=row["id"], what=table.name.rstrip("s").replace("_", " "), user=user)
-    qos_policies.delete(c, row["id"])
+    sharing.delete_with_policies(c, QOS_POLICY, row)
 
 
 def _derive(c: Connection, rows: list[Row]) -> None:
     by_policy = load_rules(c, [row["id"] for row in rows])
     for row in rows:
         row["rules"] = by_policy[row["id"]]
-
-
-def _filter_by_default(values: Sequence[str]) -> Conditions:
-    """Parse the `is_default` list filter; a false value selects the non-default policies."""
-    return match_columns({"is_default": FLAG.read(values[-1]) or None})
 
 
 def _render_rules(row: Row, req: Request) -> list[Row]:
@@ -155,7 +160,7 @@ def _render_rules(row: Row, req: Request) -> list[Row]:
     ]
 
 
-QOS_POLICY = Resource(
+QOS_POLICY = sharing.make_shareable("qos_policy", Resource(
     "policy", "policies", qos_policies, errors.QosPolicyNotFound,
     replace(CONVENTIONS, accept=_accept, claim=_skip_check, may_change=_require_manager, may_delete=_require_manager),
     (
@@ -164,13 +169,12 @@ QOS_POLICY = Resource(
         Attribute("is_default", FLAG, False, get=lambda row, req: bool(row["is_default"])),
         Attribute("rules", column="", get=_render_rules),
     ),
-    shared={"shared": True},
-    filters={"is_default": _filter_by_default},
+    filters={"is_default": filter_by_default},
     create=_create,
     update=_change,
     delete=_delete,
     derive=_derive,
-)  # fmt: skip
+))  # fmt: skip
 
 
 # -- rules -------------------------------------------------------------------------------------------------------
@@ -279,13 +283,12 @@ def _resolve_path(req: Request, resource: Resource, *, change: bool) -> Row:
 
 def _list_rules(resource: Resource, req: Request) -> Row:
     scope = _resolve_path(req, resource, change=False)
+    caller = get_caller(req)
+    search = build_search(req, caller, resource)
+    conditions, order = search.conditions & match_columns(scope, "path"), search.order or [("direction", False)]
     with req.api.database.read() as c:
-        rules = [
-            rule
-            for rule in load_rules(c, [scope["qos_policy_id"]])[scope["qos_policy_id"]]
-            if rule["type"] == scope["type"]
-        ]
-    return {resource.plural: resource.view.render_list(rules, req)}
+        page = lists.fetch_page(c, caller, resource, replace(search, conditions=conditions, order=order))
+    return lists.render_page(req, resource, resource.view.render_list(page.rows, req), page)
 
 
 def _show_rule(resource: Resource, req: Request) -> Row:

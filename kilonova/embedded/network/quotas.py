@@ -17,10 +17,11 @@ _NOT_LIMITS = frozenset(("project_id", "tenant_id", "force", "check_limit"))
 DEFAULTS: dict[str, int] = {
     "network": 100, "subnet": 100, "port": 500, "router": 10, "floatingip": 50, "security_group": 10,
     "security_group_rule": 100, "router_route": 30, "rbac_policy": 10, "subnetpool": UNLIMITED,
+    "address_scope": 100, "address_group": 100,
 }  # fmt: skip
 """Neutron's default quota limits. `router_route` applies per router.
 
-This service has no subnet pools, but Terraform sets their limit together with the others.
+Neutron has no quota for address scopes and address groups.
 """
 LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE)
 _BODY = BodyReader(Obj(*(Field(name, Int(UNLIMITED, 2**31 - 1)) for name in DEFAULTS)), None)

@@ -3,19 +3,31 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
 from kilonova.embedded.database_access import Row, transact
-from kilonova.embedded.network import errors, quotas
+from kilonova.embedded.network import errors, qos, quotas, sharing
 from kilonova.embedded.network import ports as port_rules
-from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, require_owner
-from kilonova.embedded.network.field_types import FIXED_IP, FLAG, ROUTE, UUID, List
+from kilonova.embedded.network.api_conventions import (
+    ADMINS,
+    NAMED,
+    Op,
+    Request,
+    change_resource,
+    match_nothing,
+    require_owner,
+    store_revision,
+)
+from kilonova.embedded.network.availability_zones import ZONE_ATTRIBUTES, ZONED_CONVENTIONS
+from kilonova.embedded.network.field_types import FIXED_IP, FLAG, ROUTE, UUID, UUID_OR_NONE, List
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.ports import PORT, ROUTER_GATEWAY, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import floating_ips, ports, routers, subnets
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource
-from kilonova.http.fields import AnyOf, Enum, Field, Obj
+from kilonova.embedded.resource.handlers import render_one
+from kilonova.http.fields import AnyOf, Arr, Enum, Field, Null, Obj, wrap
 from kilonova.http.validate import BodyInvalid, BodyReader
 from kilonova.sql.connection import Connection
 
@@ -44,15 +56,38 @@ def _connect_gateway(c: Connection, caller: Caller, row: Row, requested: Row) ->
     network = fetch(c, caller, NETWORK, requested["network_id"])
     if not network["external"]:
         raise errors.HTTPBadRequest(f"Network {network['id']} is not an external network.")
-    fixed = requested.get("external_fixed_ips") or None
-    port = port_rules.build_service_port(network, ROUTER_GATEWAY, row["id"], "", fixed_ips=fixed)
+    qos.check_usable(c, caller, requested)
+    port = port_rules.build_service_port(
+        network,
+        ROUTER_GATEWAY,
+        row["id"],
+        "",
+        fixed_ips=requested.get("external_fixed_ips") or None,
+        qos_policy_id=requested.get("qos_policy_id"),
+    )
     port_rules.add(c, network, port)
-    info = {
-        "network_id": network["id"],
-        "enable_snat": requested.get("enable_snat", True),
-        "external_fixed_ips": port["fixed_ips"],
+    return {
+        "external_gateway_info": _describe_gateway(port, requested.get("enable_snat", True)),
+        "gateway_port_id": port["id"],
     }
-    return {"external_gateway_info": info, "gateway_port_id": port["id"]}
+
+
+def _describe_gateway(port: Row, snat: bool) -> Row:
+    info = {"network_id": port["network_id"], "enable_snat": snat, "external_fixed_ips": port["fixed_ips"]}
+    return info | ({"qos_policy_id": port["qos_policy_id"]} if port["qos_policy_id"] else {})
+
+
+def _change_gateway(c: Connection, caller: Caller, row: Row, requested: Row) -> Row:
+    """Change a router's gateway within its network, so that its floating IPs stay; return the new gateway info."""
+    port = ports.get(c, row["gateway_port_id"], lock=True) or {}
+    changes = {"qos_policy_id": requested.get("qos_policy_id", port["qos_policy_id"])}
+    if changes["qos_policy_id"] != port["qos_policy_id"]:
+        qos.check_usable(c, caller, changes)
+    if requested.get("external_fixed_ips"):
+        changes["fixed_ips"] = requested["external_fixed_ips"]
+        port_rules.change_addresses(c, port, changes)
+    snat = requested.get("enable_snat", row["external_gateway_info"]["enable_snat"])
+    return _describe_gateway(store_revision(c, PORT, port, changes), snat)
 
 
 def _disconnect_gateway(c: Connection, row: Row) -> None:
@@ -72,15 +107,8 @@ def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
         return
     requested, current = changes["external_gateway_info"] or None, row["external_gateway_info"]
     _check_gateway(caller, requested)
-    if (
-        requested
-        and current
-        and requested["network_id"] == current["network_id"]
-        and not requested.get("external_fixed_ips")
-    ):
-        changes["external_gateway_info"] = current | {
-            "enable_snat": requested.get("enable_snat", current["enable_snat"])
-        }
+    if requested and current and requested["network_id"] == current["network_id"]:
+        changes["external_gateway_info"] = _change_gateway(c, caller, row, requested)
         return
     _disconnect_gateway(c, row)
     changes |= (
@@ -153,7 +181,11 @@ def connect_subnet(c: Connection, caller: Caller, router: Row, subnet_id: str) -
         raise errors.HTTPBadRequest(f"Subnet {subnet_id} has no gateway address for the router.")
     _check_overlap(c, router, [subnet])
     network = fetch(c, caller, NETWORK, subnet["network_id"])
-    if not (caller.privileged or network["shared"] or network["project_id"] == caller.project_id):
+    if not (
+        caller.privileged
+        or network["project_id"] == caller.project_id
+        or sharing.is_shared_with(c, network, caller.project_id)
+    ):
         raise errors.PolicyNotAuthorized(action=f"connecting a router to external network {network['id']} as a subnet")
     fixed = [{"subnet_id": subnet["id"], "ip_address": subnet["gateway_ip"]}]
     port = port_rules.build_service_port(network, ROUTER_INTERFACE, router["id"], router["project_id"], fixed_ips=fixed)
@@ -201,7 +233,7 @@ def remove_interface(caller: Caller, router_id: str, body: Any) -> Row:
         port = next((p for p in list_interfaces(c, router_id) if _matches(p, selector)), None)
         if port is None:
             raise errors.RouterInterfaceNotFound(id=router_id, what=selector.get("port_id") or selector["subnet_id"])
-        _check_floating(c, router, port)
+        _check_unused(c, router, port)
         ports.remove(c, port)
         return _render_interface(router, port)
 
@@ -215,12 +247,14 @@ def _matches(port: Row, selector: dict[str, str]) -> bool:
     )
 
 
-def _check_floating(c: Connection, router: Row, port: Row) -> None:
+def _check_unused(c: Connection, router: Row, port: Row) -> None:
     leaving = {fixed["subnet_id"] for fixed in port["fixed_ips"]}
     cidrs = [ipaddress.ip_network(row["cidr"]) for row in subnets.find(c, {"id": list(leaving)})]
     for floating in floating_ips.find(c, {"router_id": router["id"]}):
         if any(ipaddress.ip_address(floating["fixed_ip_address"]) in cidr for cidr in cidrs):
             raise errors.RouterInterfaceInUseByFloatingIP(id=router["id"], subnet=", ".join(sorted(leaving)))
+    if any(ipaddress.ip_address(route["nexthop"]) in cidr for route in router["routes"] for cidr in cidrs):
+        raise errors.RouterInterfaceInUseByRoute(id=router["id"], subnet=", ".join(sorted(leaving)))
 
 
 def _render_interface(router: Row, port: Row) -> Row:
@@ -236,24 +270,62 @@ def _render_interface(router: Row, port: Row) -> Row:
     }
 
 
+_MAX_ROUTES: Final = 1000
 _INTERFACE = BodyReader(Obj(Field("subnet_id", UUID), Field("port_id", UUID)), None)
 _NO_GATEWAY = Enum(None, {}, [], "", 0, False)  # Neutron takes every empty value for it
 _GATEWAY = Obj(
     Field("network_id", UUID, required=True),
     Field("enable_snat", FLAG),
     Field("external_fixed_ips", List(FIXED_IP, 20)),
+    Field("qos_policy_id", UUID_OR_NONE),
 )
 ROUTER = Resource(
-    "router", "routers", routers, errors.RouterNotFound, CONVENTIONS,
+    "router", "routers", routers, errors.RouterNotFound, ZONED_CONVENTIONS,
     (
         *NAMED,
         Attribute("admin_state_up", FLAG, True),
         Attribute("status", default="ACTIVE"),
         Attribute("external_gateway_info", AnyOf(_NO_GATEWAY, _GATEWAY)),
-        Attribute("routes", List(ROUTE, 1000), (), set="update"),
-        Attribute("flavor_id", column=""),
+        Attribute("routes", List(ROUTE, _MAX_ROUTES), (), set="update"),
+        Attribute("distributed", FLAG, False, set_by=ADMINS, seen_by=ADMINS),
+        Attribute("ha", FLAG, False, set_by=ADMINS, seen_by=ADMINS),
+        *ZONE_ATTRIBUTES,
+        Attribute("flavor_id", Null, set="create", column=""),
     ),
+    filters={"flavor_id": match_nothing},
     create=_create,
     update=_update,
     delete=delete_router,
 )  # fmt: skip
+
+
+# -- adding and removing routes ----------------------------------------------------------------------------------
+
+
+def _add_routes(added: list[Row], c: Connection, caller: Caller, row: Row) -> Row:
+    routes = list(row["routes"])
+    for route in added:
+        routes += [] if route in routes else [route]
+    if len(routes) > _MAX_ROUTES:
+        raise errors.InvalidInput(reason=f"a router has at most {_MAX_ROUTES} routes")
+    _update(c, caller, row, {"routes": routes})
+    return {"routes": routes}
+
+
+def _remove_routes(removed: list[Row], c: Connection, caller: Caller, row: Row) -> Row:
+    return {"routes": [route for route in row["routes"] if route not in removed]}
+
+
+_CHANGES: Final = {"add_extraroutes": _add_routes, "remove_extraroutes": _remove_routes}
+
+
+def _change_routes(action: str, req: Request) -> Row:
+    row = change_resource(req, ROUTER, partial(_CHANGES[action], req.body["router"]["routes"]))
+    return render_one(req, ROUTER, row)
+
+
+_ROUTES = wrap("router", wrap("routes", Arr(ROUTE, max=_MAX_ROUTES)))
+OPS: Final = tuple(
+    Op("PUT", f"/v2.0/routers/{{id}}/{action}", partial(_change_routes, action), body=_ROUTES, errors=(409, 412))
+    for action in _CHANGES
+)

@@ -9,30 +9,27 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row, transact
-from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
-from kilonova.embedded.network import errors
+from kilonova.embedded.list_queries import CALLER_PROJECT
+from kilonova.embedded.network import errors, sharing
+from kilonova.embedded.network.address_groups import ADDRESS_GROUP
 from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, STANDARD, Request, require_owner
 from kilonova.embedded.network.field_types import FLAG, PREFIX_OR_NONE, UUID, UUID_OR_NONE
 from kilonova.embedded.network.tables import (
     DEFAULT_GROUPS,
     GROUPS,
-    RBAC_POLICIES,
     RULES,
     default_groups,
     groups,
     port_groups,
-    rbac_policies,
     rules,
 )
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.http import string_formats
-from kilonova.http.fields import Converted, Enum, Int, Null, Raw
+from kilonova.http.fields import Converted, Enum, Int, Raw
 from kilonova.sql.connection import Connection
 
 DEFAULT = "default"
-ALL_PROJECTS = "*"
-"""The target of an RBAC policy for all projects."""
 
 # IANA protocol numbers by Neutron's protocol names.
 PROTOCOLS = {
@@ -41,6 +38,7 @@ PROTOCOLS = {
     "ospf": 89, "pgm": 113, "rsvp": 46, "sctp": 132, "tcp": 6, "udp": 17, "udplite": 136, "vrrp": 112,
 }  # fmt: skip
 _PROTOCOLS_WITH_PORTS = frozenset((6, 17, 33, 132, 136))
+_REMOTES = ("remote_ip_prefix", "remote_group_id", "remote_address_group_id")
 ICMP = frozenset((1, 58))
 _RULES_OF = (
     sa.select(RULES)
@@ -48,11 +46,8 @@ _RULES_OF = (
     .order_by(RULES.c.created_at, RULES.c.id)
 )
 _VISIBLE = sa.select(GROUPS.c.id).where(GROUPS.c.id.in_(sa.bindparam("ids", type_=sa.String, expanding=True)))
-_SHARED = sa.select(RBAC_POLICIES.c.object_id).where(
-    sa.or_(RBAC_POLICIES.c.target_project == CALLER_PROJECT, RBAC_POLICIES.c.target_project == ALL_PROJECTS)
-)
+_SHARED = sharing.select_granted("security_group")
 _USABLE = _VISIBLE.where(sa.or_(GROUPS.c.project_id == CALLER_PROJECT, GROUPS.c.id.in_(_SHARED)))
-_BY_SHARING = {"true": condition("ids", _SHARED), "false": condition("test", GROUPS.c.id.not_in(_SHARED))}
 _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
     DEFAULT_GROUPS.c.project_id == sa.bindparam("project", type_=sa.String)
 )
@@ -148,8 +143,7 @@ def _delete_group(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.SecurityGroupCannotRemoveDefault
     for column in ("security_group_id", "remote_group_id"):
         rules.delete(c, {column: row["id"]})
-    rbac_policies.delete(c, {"object_id": row["id"]})
-    groups.remove(c, row)
+    sharing.delete_with_policies(c, GROUP, row)
 
 
 def _derive_group(c: Connection, rows: list[Row]) -> None:
@@ -162,22 +156,8 @@ def _derive_group(c: Connection, rows: list[Row]) -> None:
     _derive_rule(c, group_rules)
     for rule in group_rules:
         rules_by_group[rule["security_group_id"]].append(rule)
-    targets: dict[str, set[str]] = {key: set() for key in rules_by_group}
-    for policy in rbac_policies.find(c, {"object_id": list(rules_by_group)}) if rules_by_group else ():
-        targets[policy["object_id"]].add(policy["target_project"])
     for row in rows:
-        row["security_group_rules"], row["shared_with"] = rules_by_group[row["id"]], targets[row["id"]]
-
-
-def _is_shared(row: Row, req: Request) -> bool:
-    """Return whether the group is shared with the caller's project."""
-    return not {req.ctx.project_id, ALL_PROJECTS}.isdisjoint(row.get("shared_with", ()))
-
-
-def _filter_by_shared(values: Sequence[str]) -> Conditions:
-    if values[-1].lower() not in _BY_SHARING:
-        raise errors.HTTPBadRequest("shared is true or false.")
-    return _BY_SHARING[values[-1].lower()]
+        row["security_group_rules"] = rules_by_group[row["id"]]
 
 
 # -- rules -------------------------------------------------------------------------------------------------------
@@ -201,6 +181,8 @@ def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
     _check_rule(row)
     if row["remote_group_id"] is not None:
         fetch(c, caller, GROUP, row["remote_group_id"])
+    if row["remote_address_group_id"] is not None:
+        fetch(c, caller, ADDRESS_GROUP, row["remote_address_group_id"], lock=True)
     duplicates = [
         old for old in rules.find(c, {"security_group_id": group["id"]}) if _build_rule_key(old) == _build_rule_key(row)
     ]
@@ -220,6 +202,7 @@ def _build_rule_key(row: Row) -> tuple[Any, ...]:
         row["port_range_max"],
         None if prefix == anywhere else prefix,
         row["remote_group_id"],
+        row["remote_address_group_id"],
     )
 
 
@@ -230,8 +213,8 @@ def _normalize_cidr(prefix: str | None) -> str | None:
 
 def _check_rule(row: Row) -> None:
     number, low, high = get_protocol_number(row["protocol"]), row["port_range_min"], row["port_range_max"]
-    if row["remote_group_id"] is not None and row["remote_ip_prefix"] is not None:
-        raise errors.HTTPBadRequest("Only one of remote_ip_prefix and remote_group_id may be given.")
+    if sum(row[name] is not None for name in _REMOTES) > 1:
+        raise errors.HTTPBadRequest(f"Only one of {', '.join(_REMOTES)} may be given.")
     prefix = row["remote_ip_prefix"]
     if prefix is not None and f"IPv{ipaddress.ip_interface(prefix).version}" != row["ethertype"]:
         raise errors.HTTPBadRequest(f"Conflicting value ethertype {row['ethertype']} for CIDR {prefix}")
@@ -288,25 +271,23 @@ RULE = Resource(
         Attribute("port_range_max", _PORT, set="create"),
         Attribute("remote_ip_prefix", PREFIX_OR_NONE, set="create"),
         Attribute("remote_group_id", UUID_OR_NONE, set="create"),
-        Attribute("remote_address_group_id", Null, set="create", column=""),
+        Attribute("remote_address_group_id", UUID_OR_NONE, set="create"),
         Attribute("normalized_cidr", column=""),
         Attribute("belongs_to_default_sg", column=""),
     ),
     create=_create_rule,
     derive=_derive_rule,
 )  # fmt: skip
-GROUP = Resource(
+GROUP = sharing.make_shareable("security_group", Resource(
     "security_group", "security_groups", groups, errors.SecurityGroupNotFound, CONVENTIONS,
     (
         *NAMED,
         Attribute("stateful", FLAG, True),
-        Attribute("shared", default=False, column="", get=_is_shared),
+        Attribute("shared", default=False, column=""),
         Attribute("security_group_rules", column="", get=_render_rules),
     ),
-    shared={"id": _SHARED},
-    filters={"shared": _filter_by_shared},
     create=_create_group,
     update=_update_group,
     delete=_delete_group,
     derive=_derive_group,
-)  # fmt: skip
+))  # fmt: skip

@@ -30,9 +30,16 @@ def _ref(name: str, target: str, *, cascade: bool = False, **options: Any) -> sa
 
 
 def _qos_policy(table: str) -> sa.Column[Any]:
-    """Return a table's `qos_policy_id` column. Its foreign key is named, because a migration added it."""
-    key = sa.ForeignKey("qos_policies.id", name=f"fk_{table}_qos_policy_id", ondelete="RESTRICT")
-    return sa.Column("qos_policy_id", Uuid, key)
+    return _later_ref(table, "qos_policy_id", "qos_policies.id")
+
+
+def _later_ref(table: str, name: str, target: str) -> sa.Column[Any]:
+    """Return a nullable reference. Its foreign key is named, because a migration added it."""
+    return sa.Column(name, Uuid, sa.ForeignKey(target, name=f"fk_{table}_{name}", ondelete="RESTRICT"))
+
+
+def _later_flag(name: str) -> sa.Column[Any]:
+    return sa.Column(name, sa.Boolean, nullable=False, server_default=sa.false())
 
 
 def _dns(name: str) -> sa.Column[Any]:
@@ -86,6 +93,25 @@ QOS_RULES = sa.Table(
     sa.Column("burst", sa.Integer),
     sa.UniqueConstraint("qos_policy_id", "type", "direction"),
 )
+ADDRESS_SCOPES = _define_resource_table(
+    "address_scopes", sa.Column("ip_version", sa.Integer, nullable=False), _flag("shared"), lists=_COMMON
+)
+SUBNET_POOLS = _define_resource_table(
+    "subnet_pools",
+    sa.Column("ip_version", sa.Integer, nullable=False),
+    sa.Column("prefixes", Json, nullable=False),
+    sa.Column("default_prefixlen", sa.Integer, nullable=False),
+    sa.Column("min_prefixlen", sa.Integer, nullable=False),
+    sa.Column("max_prefixlen", sa.Integer, nullable=False),
+    sa.Column("default_quota", sa.Integer),
+    _ref("address_scope_id", "address_scopes.id"),
+    _flag("shared"),
+    # True or null, so that an IP version has one default pool at most.
+    sa.Column("is_default", sa.Boolean),
+    sa.UniqueConstraint("ip_version", "is_default"),
+    lists=(*_COMMON, "address_scope_id"),
+)
+ADDRESS_GROUPS = _define_resource_table("address_groups", sa.Column("addresses", Json, nullable=False), lists=_COMMON)
 NETWORKS = _define_resource_table(
     "networks",
     _flag("admin_state_up", True),
@@ -100,7 +126,12 @@ NETWORKS = _define_resource_table(
     sa.Column("segmentation_id", sa.Integer),
     _qos_policy("networks"),
     lists=(*_COMMON, "shared", "external", "qos_policy_id"),
-    later=[_dns("dns_domain")],
+    later=[
+        _dns("dns_domain"),
+        sa.Column("availability_zone_hints", Json),
+        _later_flag("vlan_transparent"),
+        sa.Column("segments", Json),
+    ],
 )
 SUBNETS = _define_resource_table(
     "subnets",
@@ -116,7 +147,12 @@ SUBNETS = _define_resource_table(
     sa.Column("ipv6_address_mode", sa.String(16)),
     # Where the search for the next free address begins, as `to_sort_key` formats it; None is the first pool's start.
     sa.Column("next_key", sa.String(32)),
-    lists=(*_COMMON, "network_id"),
+    lists=(*_COMMON, "network_id", "subnetpool_id"),
+    later=[
+        _later_ref("subnets", "subnetpool_id", "subnet_pools.id"),
+        sa.Column("service_types", Json),
+        _later_flag("dns_publish_fixed_ip"),
+    ],
 )
 PORTS = _define_resource_table(
     "ports",
@@ -137,7 +173,11 @@ PORTS = _define_resource_table(
     _qos_policy("ports"),
     sa.Column("qos_network_policy_id", Uuid),  # copied from the network, to avoid a join
     sa.UniqueConstraint("network_id", "mac_address"),
-    later=[_dns("dns_name"), sa.Column("ip_allocation", sa.String(16), nullable=False, server_default="immediate")],
+    later=[
+        _dns("dns_name"),
+        sa.Column("ip_allocation", sa.String(16), nullable=False, server_default="immediate"),
+        _dns("dns_domain"),
+    ],
 )
 # The active binding of a port is in the port's row.
 INACTIVE_BINDINGS = sa.Table(
@@ -168,12 +208,13 @@ RULES = _define_resource_table(
     sa.Column("port_range_max", sa.Integer),
     sa.Column("remote_ip_prefix", sa.String(64)),
     _ref("remote_group_id", "security_groups.id", cascade=True),
-    lists=(*_COMMON, "security_group_id", "remote_group_id"),
+    lists=(*_COMMON, "security_group_id", "remote_group_id", "remote_address_group_id"),
+    later=[_later_ref("security_group_rules", "remote_address_group_id", "address_groups.id")],
 )
 RBAC_POLICIES = _define_resource_table(
     "rbac_policies",
     sa.Column("object_type", sa.String(32), nullable=False),
-    _ref("object_id", "security_groups.id", cascade=True, nullable=False),
+    sa.Column("object_id", Uuid, nullable=False),  # the object is locked while its policies change
     sa.Column("action", sa.String(32), nullable=False),
     sa.Column("target_project", sa.String(255), nullable=False),
     lists=("created_at", "project_id", "object_id", "target_project"),
@@ -199,6 +240,7 @@ ROUTERS = _define_resource_table(
     sa.Column("routes", Json, nullable=False),
     _ref("gateway_port_id", "ports.id"),
     lists=(*_COMMON, "gateway_port_id"),
+    later=[sa.Column("availability_zone_hints", Json), _later_flag("distributed"), _later_flag("ha")],
 )
 FLOATING_IPS = _define_resource_table(
     "floating_ips",
@@ -239,12 +281,18 @@ USAGE = ProjectUsage(
         GROUPS: {"security_group": ONE},
         RULES: {"security_group_rule": ONE},
         RBAC_POLICIES: {"rbac_policy": ONE},
+        SUBNET_POOLS: {"subnetpool": ONE},
+        ADDRESS_SCOPES: {"address_scope": ONE},
+        ADDRESS_GROUPS: {"address_group": ONE},
     },
 )
 """The resources that quotas limit. Delete rows through `Rows`: a cascading delete does not update the usage."""
 
 qos_policies = Rows(QOS_POLICIES)
 qos_rules = Rows(QOS_RULES)
+address_scopes = Rows(ADDRESS_SCOPES, usage=USAGE)
+subnet_pools = Rows(SUBNET_POOLS, usage=USAGE)
+address_groups = Rows(ADDRESS_GROUPS, usage=USAGE)
 networks = Rows(NETWORKS, usage=USAGE)
 subnets = Rows(SUBNETS, usage=USAGE)
 ports = Rows(PORTS, usage=USAGE)

@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from kilonova.core import clock
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors
-from kilonova.embedded.network.api_conventions import Op, Request
+from kilonova.embedded.network.api_conventions import Op, Request, change_resource
 from kilonova.embedded.network.tag_filters import MAX_TAGS
-from kilonova.embedded.resource.crud import commit, fetch, show
+from kilonova.embedded.resource.crud import show
 from kilonova.embedded.resource.definition import Resource, get_caller
 from kilonova.http.fields import Arr, Field, Obj, Str
-from kilonova.sql.connection import Connection
 
 _MAX_LENGTH = 255
 _TAG = Str(1, _MAX_LENGTH, pattern=r"^[^\x00]*$")  # PostgreSQL cannot search JSON that contains a null character
@@ -25,10 +23,11 @@ def build_ops(resource: Resource, path: str) -> tuple[Op, ...]:
     tags_path, tag_path = path + "/tags", path + "/tags/{tag}"
     return (
         Op("GET", tags_path, partial(_list, resource)),
+        Op("POST", tags_path, partial(_add, resource), body=_TAGS),
         Op("PUT", tags_path, partial(_replace, resource), body=_TAGS),
         Op("DELETE", tags_path, lambda req: _change(resource, req, lambda tags: set()), ok=204),
         Op("GET", tag_path, partial(_check_exists, resource), ok=204),
-        Op("PUT", tag_path, lambda req: _change(resource, req, partial(_add_tag, req.path["tag"])), ok=201),
+        Op("PUT", tag_path, lambda req: _change(resource, req, partial(_add_tags, {req.path["tag"]})), ok=201),
         Op("DELETE", tag_path, lambda req: _change(resource, req, partial(_remove_tag, req.path["tag"])), ok=204),
     )
 
@@ -47,10 +46,15 @@ def _replace(resource: Resource, req: Request) -> Row:
     return {"tags": sorted(req.body["tags"])}
 
 
-def _add_tag(tag: str, tags: set[str]) -> set[str]:
-    if len(tag) > _MAX_LENGTH or len(tags | {tag}) > MAX_TAGS:
+def _add(resource: Resource, req: Request) -> Row:
+    _change(resource, req, partial(_add_tags, set(req.body["tags"])))
+    return {"tags": sorted(req.body["tags"])}
+
+
+def _add_tags(added: set[str], tags: set[str]) -> set[str]:
+    if any(len(tag) > _MAX_LENGTH for tag in added) or len(tags | added) > MAX_TAGS:
         raise errors.InvalidInput(reason=f"a resource has at most {MAX_TAGS} tags of at most {_MAX_LENGTH} characters")
-    return tags | {tag}
+    return tags | added
 
 
 def _remove_tag(tag: str, tags: set[str]) -> set[str]:
@@ -61,12 +65,4 @@ def _remove_tag(tag: str, tags: set[str]) -> set[str]:
 
 def _change(resource: Resource, req: Request, changed: Callable[[set[str]], set[str]]) -> None:
     """Compute the new tags from the old ones and store them, while the resource is locked."""
-    caller = get_caller(req)
-
-    def work(c: Connection) -> None:
-        row = fetch(c, caller, resource, req.path["id"], lock=True)
-        resource.conventions.may_change(caller, resource, row)
-        revision = {"updated_at": clock.utcnow(), "revision_number": row["revision_number"] + 1}
-        resource.rows.update(c, row["id"], {"tags": sorted(changed(set(row["tags"] or ()))), **revision})
-
-    commit(caller, work)
+    change_resource(req, resource, lambda c, caller, row: {"tags": sorted(changed(set(row["tags"] or ())))})

@@ -158,6 +158,7 @@ def _prepare_update(
     """Lock a resource, check the request and run the update hook; return the old row and the changes to store."""
     row = fetch(c, caller, resource, key, lock=True)
     resource.conventions.may_change(caller, resource, row)
+    resource.conventions.check_precondition(caller, row)
     changes = resource.conventions.accept(resource, caller, body, "update") | given
     if "extra" in resource.columns:  # preserve keys that the request omits
         changes["extra"] = (row["extra"] or {}) | changes["extra"]
@@ -171,6 +172,7 @@ def delete(caller: Caller, resource: Resource, key: str) -> None:
     def work(c: Connection) -> None:
         row = fetch(c, caller, resource, key, lock=True)
         resource.conventions.may_delete(caller, resource, row)
+        resource.conventions.check_precondition(caller, row)
         if resource.delete is None:
             resource.rows.remove(c, row)
         else:

@@ -40,6 +40,7 @@ class Caller:
     api: the service's context object.
     roles: the token's roles in lower case.
     service: the request comes from a service, on its own behalf or with a user's token.
+    if_match: the request's `If-Match` header.
     """
 
     api: Any
@@ -48,6 +49,7 @@ class Caller:
     service: bool = False
     user_id: str | None = None
     events: list[Any] = field(default_factory=list)
+    if_match: str | None = None
 
     @property
     def privileged(self) -> bool:
@@ -79,7 +81,7 @@ def get_caller(req: AnyRequest) -> Caller:
     """Build the Caller for a request from its context."""
     roles = frozenset(str(role).lower() for role in req.ctx.roles or ())
     service = "service" in roles or "service" in (req.ctx.service_roles or ())
-    return Caller(req.api, req.ctx.project_id, roles, service, req.ctx.user_id)
+    return Caller(req.api, req.ctx.project_id, roles, service, req.ctx.user_id, if_match=req.header("If-Match"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +101,7 @@ class Attribute:
     get: computes the value to show, if that differs from the stored value.
     since: the first microversion that shows it.
     at: the kinds of response that show it, with their versions (see `http.views`); {} if it is never shown.
+    derived: although it is stored, `get` needs the results of the resource's `derive` hook.
     """
 
     name: str
@@ -111,6 +114,7 @@ class Attribute:
     get: Getter | None = None
     since: str | None = None
     at: Mapping[str, str] | None = None
+    derived: bool = False
 
     @property
     def stored(self) -> str:
@@ -174,6 +178,7 @@ class Conventions:
 
     may_change, may_delete: raise Forbidden if the caller may see a resource but not change or delete it.
     claim: raises an error if a new resource would exceed the project's quota.
+    check_precondition: raises an error if the resource to change or delete does not match the caller's `if_match`.
     """
 
     accept: Callable[[Resource, Caller, Any, When], Row]
@@ -183,6 +188,7 @@ class Conventions:
     may_delete: Callable[[Caller, Resource, Row], None] = _do_nothing
     claim: Callable[[Connection, Resource, Row], None] = _do_nothing
     new_id: Callable[[], str] = ids.new_uuid
+    check_precondition: Callable[[Caller, Row], None] = _do_nothing
 
 
 @dataclass(frozen=True, eq=False)
@@ -271,7 +277,9 @@ class Resource:
 
     def needs_derive(self, fields: frozenset[str]) -> bool:
         """Return whether any of the requested fields (all, if empty) may be computed rather than stored."""
-        return not fields or any(a.name in fields and a.stored not in self.columns for a in self.attributes)
+        return not fields or any(
+            a.name in fields and (a.derived or a.stored not in self.columns) for a in self.attributes
+        )
 
     def members(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
         """Return the schema of the attributes that a create or update request (`when`) may set.

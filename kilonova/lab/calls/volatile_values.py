@@ -32,7 +32,11 @@ VOLATILE_FIELDS: Final = frozenset({
 """Fields of responses whose values are not compared."""
 VOLATILE_REQUEST_FIELDS: Final = frozenset({"public_key"})
 """Fields of requests whose values are not compared, because clients generate key pairs."""
-ADDED_FIELDS: Final = frozenset({"dns_domain", "dns_name", "ip_allocation", "kilonova_dns_name"})
+ADDED_FIELDS: Final = frozenset({
+    "dns_domain", "dns_name", "ip_allocation", "kilonova_dns_name", "availability_zone_hints", "availability_zones",
+    "vlan_transparent", "distributed", "ha", "dns_publish_fixed_ip", "segment_id", "port_details", "address_scope",
+    "address_group",
+})  # fmt: skip
 """Fields of responses that recordings of earlier releases lack. They are compared only if a recording has them."""
 CORRECTED_VALUES: Final = {
     "OS-DCF:diskConfig": "MANUAL",

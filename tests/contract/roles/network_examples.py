@@ -48,9 +48,12 @@ _QOS_RULES = {
     "minimum_bandwidth": {"minimum_bandwidth_rule": {"min_kbps": 1000}},
     "minimum_packet_rate": {"minimum_packet_rate_rule": {"min_kpps": 1}},
 }
+_POOLS, _SCOPES, _ADDRESS_GROUPS = "/v2.0/subnetpools", "/v2.0/address-scopes", "/v2.0/address-groups"
+_PREFIXES, _ADDRESSES = {"prefixes": ["10.64.0.0/16"]}, {"addresses": ["10.64.0.0/16"]}
+_POOL, _SCOPE = {"subnetpool": {"name": "<new>"} | _PREFIXES}, {"address_scope": {"ip_version": 4}}
 _TAGGED = {
     _NETWORKS: "network", "/v2.0/subnets": "subnet", _PORTS: "port", _ROUTERS: "router", _POLICIES: "qos policy",
-    "/v2.0/floatingips": "floating ip", "/v2.0/security-groups": "group",
+    "/v2.0/floatingips": "floating ip", "/v2.0/security-groups": "group", _POOLS: "pool",
 }  # fmt: skip
 _TAGS = {"tags": ["<new>"]}
 
@@ -87,6 +90,9 @@ THINGS = {
                       method="GET"),
     "rule": ResourceRecipe("/v2.0/security-group-rules", _RULE, "security_group_rule.id"),
     "rbac policy": ResourceRecipe("/v2.0/rbac-policies", _grant("<new>"), "rbac_policy.id"),
+    "pool": ResourceRecipe(_POOLS, _POOL, "subnetpool.id"),
+    "scope": ResourceRecipe(_SCOPES, _SCOPE, "address_scope.id"),
+    "address group": ResourceRecipe(_ADDRESS_GROUPS, {"address_group": _ADDRESSES}, "address_group.id", once=True),
     "qos policy": ResourceRecipe(_POLICIES, _POLICY, "policy.id", by="manager"),
     "lone qos policy": ResourceRecipe(_POLICIES, _POLICY, "policy.id", by="manager", once=True),
     **{
@@ -121,6 +127,9 @@ PATHS = {
     "/v2.0/security-groups/{id}": "/v2.0/security-groups/<group>",
     "/v2.0/security-group-rules/{id}": "/v2.0/security-group-rules/<rule>",
     "/v2.0/rbac-policies/{id}": "/v2.0/rbac-policies/<rbac policy>",
+    f"{_POOLS}/{{id}}": f"{_POOLS}/<pool>",
+    f"{_SCOPES}/{{id}}": f"{_SCOPES}/<scope>",
+    f"{_ADDRESS_GROUPS}/{{id}}": f"{_ADDRESS_GROUPS}/<address group>",
     "/v2.0/qos/rule-types/{type}": "/v2.0/qos/rule-types/dscp_marking",
     f"{_POLICIES}/{{id}}": f"{_POLICIES}/<qos policy>",
     f"DELETE {_POLICIES}/{{id}}": f"{_POLICIES}/<lone qos policy>",
@@ -176,7 +185,21 @@ BODIES = {
     f"PUT {_POLICIES}/{{id}}": _POLICY,
     **{f"POST {_POLICIES}/{{policy}}/{kind}_rules": body for kind, body in _QOS_RULES.items()},
     **{f"PUT {_POLICIES}/{{policy}}/{kind}_rules/{{id}}": body for kind, body in _QOS_RULES.items()},
-    **{f"PUT {path}/{{id}}/tags": _TAGS for path in (*_TAGGED, "/v2.0/policies")},
+    **{f"{verb} {path}/{{id}}/tags": _TAGS for path in (*_TAGGED, "/v2.0/policies") for verb in ("PUT", "POST")},
+    f"POST {_NETWORKS} (segments)": {"network": {"segments": [{"provider:network_type": "geneve"}]}},
+    **{f"POST {_ROUTERS} ({flag})": {"router": {flag: True}} for flag in ("distributed", "ha")},
+    **{f"PUT {_ROUTERS}/{{id}}/{verb}_extraroutes": {"router": {"routes": []}} for verb in ("add", "remove")},
+    f"POST {_POOLS}": _POOL,
+    f"POST {_POOLS} (shared)": {"subnetpool": _PREFIXES | {"shared": True}},
+    f"PUT {_POOLS}/{{id}}": {"subnetpool": {"name": "<new>"}},
+    **{f"PUT {_POOLS}/{{id}}/{verb}_prefixes": {"prefixes": ["10.70.0.0/16"]} for verb in ("add", "remove")},
+    f"POST {_SCOPES}": _SCOPE,
+    f"POST {_SCOPES} (shared)": {"address_scope": {"ip_version": 4, "shared": True}},
+    f"PUT {_SCOPES}/{{id}}": {"address_scope": {"name": "<new>"}},
+    f"POST {_ADDRESS_GROUPS}": {"address_group": {"name": "<new>"}},
+    f"PUT {_ADDRESS_GROUPS}/{{id}}": {"address_group": {"name": "<new>"}},
+    f"PUT {_ADDRESS_GROUPS}/{{id}}/add_addresses": {"addresses": ["10.70.0.0/16"]},
+    f"PUT {_ADDRESS_GROUPS}/{{id}}/remove_addresses": _ADDRESSES,
     "PUT /v2.0/quotas/{project}": {"quota": {"port": 7}},
 }  # fmt: skip
 REFUSALS = {"POST /v2.0/floatingips (address)": 409, f"POST {_PORTS} (address on shared network)": 409}

@@ -22,6 +22,7 @@ BODIES: Mapping[str, Any] = {
     "compute POST /servers (metadata_items)": {"server": LONE_SERVER | {"metadata": {"a": "b"}}},
     "network POST /v2.0/ports (fixed_ips)": {"port": {"network_id": "<addressed network>"}},
     "network PUT /v2.0/routers/{id} (router_route)": {"router": {"routes": [_ROUTE]}},
+    "network PUT /v2.0/routers/{id}/add_extraroutes (router_route)": {"router": {"routes": [_ROUTE]}},
     "volume POST /v3/volumes/{id}/action os-extend (gigabytes)": {"new_size": "<new number>"},
     "volume PUT /v3/volumes/{id}/metadata/{key} (metadata)": {"meta": {"more": "x"}},
     "volume PUT /v3/snapshots/{id}/metadata/{key} (metadata)": {"meta": {"more": "x"}},
@@ -63,6 +64,8 @@ LISTS: Mapping[str, Callable[[int], Any]] = {
     "allowed_address_pairs": _each(lambda n: {"ip_address": f"10.1.0.{n}"}),
     "fixed_ips": _each(lambda n: {"ip_address": f"10.9.0.{n + 10}"}),
     "extra_dhcp_opts": _each(lambda n: {"opt_name": f"o{n}"}),
+    "prefixes": _each(lambda n: f"10.{2 * n}.0.0/16"),
+    "addresses": _each(lambda n: f"10.{n // 256}.{n % 256}.0/24"),
     "metadata": labels,
 }
 """By bound: what a request sends of it, so many."""

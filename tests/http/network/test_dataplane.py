@@ -124,3 +124,28 @@ def test_a_dhcp_option_is_served_or_causes_a_warning(caplog: pytest.LogCaptureFi
     served = [word for word in command if word.startswith(f"--dhcp-option=tag:{port.id}")]
     assert served == [f"--dhcp-option=tag:{port.id},option:domain-search,a.test,b.test"]
     assert [record.args[0] for record in caplog.records] == ["ntp-server", "wpad"]
+
+
+def test_a_rule_accepts_the_addresses_of_its_address_group(database: Database, admin: NetworkClient) -> None:
+    group = admin.make("address_group", addresses=["192.0.2.0/24", "2001:db8::/64"])["id"]
+    server_port(admin, range(22, 23), remote_address_group_id=group)
+
+    def render() -> str:
+        networks = desired_state.build_topology(desired_state.read(database)).networks
+        return repr(security_group_rules.build_chains([port for one in networks for port in one.ports], tracked=True))
+
+    assert f"th dport 22 jump senders4_{group}" in render()
+    assert "192.0.2.0/24" in render()
+    assert "2001:db8" not in render()
+    admin.call("PUT", f"/address-groups/{group}/remove_addresses", {"addresses": ["192.0.2.0/24"]})
+    assert "192.0.2.0/24" not in render()
+    assert "dport 22 accept" not in render()
+
+
+def test_only_an_administrator_connects_a_network_to_the_machine(
+    database: Database, notifier: RecordingNotifier
+) -> None:
+    for has_dataplane, status in ((False, 201), (True, 403)):
+        member = NetworkClient(make_app(database, notifier=notifier, has_dataplane=has_dataplane), "p", ("member",))
+        policy = {"object_type": "network", "object_id": member.make("network")["id"], "action": "access_as_external"}
+        assert member.call("POST", "/rbac-policies", {"rbac_policy": policy | {"target_tenant": "q"}})[0] == status

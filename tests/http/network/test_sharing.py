@@ -1,4 +1,4 @@
-"""RBAC policies of security groups, and DNS attributes. tests/contract/clients has what Neutron confirms."""
+"""RBAC policies, and DNS attributes. tests/contract/clients has what Neutron confirms."""
 
 import pytest
 
@@ -19,16 +19,16 @@ def test_a_policy_stays_while_it_is_the_only_right_of_a_project_to_its_ports_gro
     assert admin.call("DELETE", everybody)[0] == 409
 
 
-def test_only_the_owner_shares_a_group_and_nothing_else_can_be_shared(demo, other):
+def test_only_the_owner_shares_a_group_and_only_networks_are_external(demo, other):
     group = demo.make("security_group")["id"]
     assert share(other, group, "pother")[0] == 404
     assert [share(demo, group, "pother")[0] for _ in range(2)] == [201, 409]
     assert share(other, group, "third")[0] == 400
-    assert share(demo, demo.make("network")["id"], "pother", object_type="network")[0] == 400
+    assert share(demo, group, "pother", action="access_as_external")[0] == 400
     assert [one["name"] for one in other.get("/security-groups?shared=false")["security_groups"]] == ["default"]
     assert other.call("GET", "/security-groups?shared=perhaps")[0] == 400
     assert demo.call("DELETE", f"/security-groups/{group}")[0] == 204
-    assert demo.get("/rbac-policies") == {"rbac_policies": []}
+    assert demo.get("/rbac-policies?object_type=security_group") == {"rbac_policies": []}
 
 
 @pytest.mark.parametrize(("domain", "status"), [("Example.org.", 201), ("example.org", 400), ("-a.org.", 400)])

@@ -29,11 +29,10 @@ def row(table: sa.Table, **values: Any) -> dict[str, Any]:
     return found | {"id": ids.new_uuid()} | values
 
 
-def without(table: sa.Table, later: str) -> sa.Table:
-    """The table before a revision added a column."""
-    kept = (
-        sa.Column(one.name, one.type, default=getattr(one.default, "arg", None)) for one in table.c if one.name != later
-    )
+def without_later_columns(table: sa.Table) -> sa.Table:
+    """The table without the columns that revisions added with a value for existing rows."""
+    old = (one for one in table.c if one.server_default is None)
+    kept = (sa.Column(one.name, one.type, default=getattr(one.default, "arg", None)) for one in old)
     return sa.Table(table.name, sa.MetaData(), *kept)
 
 
@@ -60,10 +59,24 @@ def test_an_upgrade_counts_what_is_there(
         else:
             for table in (network.NETWORKS, network.ROUTERS):
                 c.execute(
-                    sa.insert(without(table, "dns_domain")), [row(table, project_id=of) for of in ("p", "p", "q", "")]
+                    sa.insert(without_later_columns(table)), [row(table, project_id=of) for of in ("p", "p", "q", "")]
                 )
     migrate.upgrade(old, DATABASES[service])
     with old.read() as c:
         assert {name: number for name, number in usage.get_usage(c, "p").items() if number} == expected
         assert usage.find_mismatches(c) == []
+    old.dispose()
+
+
+def test_an_upgrade_gives_shared_and_external_networks_their_policies(tmp_path: Path) -> None:
+    old = Database(f"sqlite:///{tmp_path}/old.db")
+    migrate.upgrade(old, DATABASES["network"], "0007")
+    rows = [row(network.NETWORKS, project_id="p", shared=n & 1 == 1, external=n & 2 == 2) for n in range(4)]
+    with old.write() as c:
+        c.execute(sa.insert(without_later_columns(network.NETWORKS)), rows)
+    migrate.upgrade(old, DATABASES["network"])
+    with old.read() as c:
+        policies = [network.rbac_policies.find(c, {"object_id": one["id"], "target_project": "*"}) for one in rows]
+    shared, external = "access_as_shared", "access_as_external"
+    assert [{one["action"] for one in found} for found in policies] == [set(), {shared}, {external}, {shared, external}]
     old.dispose()

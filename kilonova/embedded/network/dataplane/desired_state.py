@@ -48,6 +48,7 @@ class Tables:
     ports: list[Row]
     groups: list[Row]
     rules: list[Row]
+    address_groups: list[Row]
     routers: list[Row]
     floating_ips: list[Row]
 
@@ -96,6 +97,9 @@ def _build_groups(rows: Tables) -> dict[str, Group]:
         for _, prefix in _list_sources(port):
             for group in port["security_groups"]:
                 prefixes_by_group[group, prefix.version].append(prefix)
+    for row in rows.address_groups:
+        for prefix in map(ip_network, row["addresses"]):
+            prefixes_by_group[row["id"], prefix.version] += _add_host(prefix)
     members = {key: tuple(prefixes) for key, prefixes in prefixes_by_group.items()}
     rules = _group_by("security_group_id", rows.rules)
     return {
@@ -105,16 +109,21 @@ def _build_groups(rows: Tables) -> dict[str, Group]:
 
 
 def _build_rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
-    """Convert a security group rule's row; `members` has the groups' addresses by (group id, IP version)."""
+    """Convert a security group rule's row; `members` has the addresses by (remote group, IP version)."""
     version, remote = int(row["ethertype"][-1]), None
-    if row["remote_group_id"]:
-        remote = members.get((row["remote_group_id"], version), ())
+    group = row["remote_group_id"] or row["remote_address_group_id"]
+    if group:
+        remote = members.get((group, version), ())
     elif row["remote_ip_prefix"]:
-        prefix = ip_network(row["remote_ip_prefix"], strict=False)
-        remote = (prefix, ip_network(HOST)) if LOOPBACK[1] in prefix else (prefix,)
+        remote = _add_host(ip_network(row["remote_ip_prefix"], strict=False))
     protocol = get_protocol_number(row["protocol"]) or None
     low, high = row["port_range_min"], row["port_range_max"]
-    return Rule(row["direction"] == "ingress", version, protocol, low, high, remote, row["remote_group_id"])
+    return Rule(row["direction"] == "ingress", version, protocol, low, high, remote, group)
+
+
+def _add_host(prefix: Prefix) -> tuple[Prefix, ...]:
+    """Return a rule's prefix; if it has the loopback address, also the address under which guests see the machine."""
+    return (prefix, ip_network(HOST)) if LOOPBACK[1] in prefix else (prefix,)
 
 
 # -- networks ----------------------------------------------------------------------------------------------------

@@ -31,7 +31,7 @@ class Rule:
 
     low, high: ports, or ICMP's type and code.
     remote: None means any address.
-    remote_group: the id of the group whose members `remote` lists.
+    remote_group: the id of the security group or address group whose addresses `remote` lists.
     """
 
     ingress: bool
