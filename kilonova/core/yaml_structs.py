@@ -41,6 +41,9 @@ def parse(name: str, text: str, kind: type[T]) -> T:
             raise FileInvalid(name, None, "the file is empty")
         result: T = _Reader(name).read(root, inspect.type_info(kind), "the file", {})
     except (yaml.YAMLError, RecursionError) as error:
+        for number, line in enumerate(text.split("\n"), 1):
+            if odd := find_odd_space("".join(re.findall(r"^[\s-]*|:\s", line))):  # where YAML needs plain spaces
+                raise FileInvalid(name, number, f"this is not valid YAML: {odd}") from None
         raise explain_yaml_error(name, text, error) from None
     return result
 

@@ -1,6 +1,7 @@
 """A cloud from a file: with `kilonova up`, in lab clouds, and from `kilonova cloud-file`."""
 
 import json
+import re
 import sqlite3
 from contextlib import closing, contextmanager
 from dataclasses import replace
@@ -22,6 +23,9 @@ from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME, settings, wait_
 
 EXAMPLE = (Path(__file__).parents[2] / "examples/cloud.yaml").read_text()
 UBUNTU, EXTERNAL = "5d4c1e9a-7b52-4a0e-9f3c-2a6b8d1e0f24", "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
+DECLARED = re.compile(
+    r'INSERT INTO "\w*(flavor|aggregate|image|network|subnet|router|port|project|grant|quota|type|host_mapping)'
+)
 
 
 @contextmanager
@@ -50,9 +54,8 @@ def dump(directory):
     rows = []
     for path in sorted((directory / "databases").glob("*.db")):
         with closing(sqlite3.connect(path)) as database:
-            volatile = ("token", "services", "compute_nodes", "agent", "reconcil", "lease", "worker", "sequence")
-            lines = (line for line in database.iterdump() if line.startswith("INSERT"))
-            rows += [line for line in lines if not any(word in line.split('"')[1] for word in volatile)]
+            rows += [line for line in database.iterdump() if DECLARED.match(line)]
+    assert len({line.split('"')[1] for line in rows}) >= 15
     return rows
 
 
@@ -151,6 +154,7 @@ def listening(tmp_path_factory):
             "f:4: there is no volume quota disks; there are",
         ),
     ],
+    ids=["extra-spec", "property", "project", "gateway", "quota"],
 )
 def test_a_value_that_a_service_refuses_is_reported_with_its_line(listening, text, said):
     body = {"cloud": {"hosts": 1, "cloud_file": {"name": "f", "text": text}}}
@@ -176,6 +180,14 @@ def test_a_member_writes_a_file_that_gives_the_same_names_and_has_no_secret(list
         assert names(copy.demo) == names(listening.demo)
         assert copy.demo.get(f"/images/{image['id']}", service=IMAGE)["status"] == "active"
         assert len(copy.demo.get("/routers", service=NETWORK)["routers"]) == 1
+
+
+def test_no_file_is_written_for_credentials_without_a_project(listening, capsys):
+    assert command(listening, "cloud-file", "--os-cloud", "kilonova-system-admin") == 1
+    assert capsys.readouterr() == (
+        "",
+        "kilonova: The cloud's resources cannot be read: the credentials select no project.\n",
+    )
 
 
 @pytest.mark.integration

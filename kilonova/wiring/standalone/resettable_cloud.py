@@ -91,6 +91,8 @@ class ReplaceableCloud:
         self._gate, self._lock = Gate(), threading.Lock()
         self._stopped = False
         self._unfinished: _Replacement | None = None
+        self.current: Assembly
+        self._applier: Applier | None = None
         self._assemble(checked)
 
     def start(self) -> None:

@@ -18,6 +18,7 @@ FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  disk: 1\n"
         ("zones: [a]\n---\nzones: [b]", "f:2: this is not valid YAML"),
         ("zones: []\nflavours: []", "f:2: the key 'flavours' is unknown: did you mean flavors?"),
         ("zones: [a]\nzones: [b]", "f:2: the key 'zones' is already in line 1"),
+        ("defaults:\u00a0no\n\nzones: []", "f:1: this is not valid YAML: it has the character U+00A0"),
         ("zones: a", "f:1: zones must be a list"),
         ("zones: [a, a]", "f:1: a zone is named twice"),
         ("zones: [!secret a]", "f:1: quote the value"),

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, cast
 
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.cloud_file import CloudFile
 from kilonova.embedded.network.tables import milestones
 from kilonova.http.transport import WsgiTransport
+from kilonova.virt.driver import Inventory
 from kilonova.wiring.process_components import strip_path_prefix
 from kilonova.wiring.standalone.all_in_one import Assembly
 from kilonova.wiring.standalone.cloud_file import compute, networks, projects, storage
@@ -21,7 +22,8 @@ class Applier:
     """The application of a cloud file to one assembled cloud."""
 
     def __init__(self, file: CloudFile, assembly: Assembly, settings: AllInOneSettings) -> None:
-        self._file, self._assembly, self._temporary = file, assembly, settings.temporary
+        self._file, self._temporary = file, settings.temporary
+        self._hosts = list(cast("Inventory", assembly.driver).hosts())
         self._embedded = assembly.embedded
         transport = WsgiTransport(strip_path_prefix(settings.prefix, assembly.app))
         self._api = Api(transport, settings.base_url, self._embedded.create_service_account("nova"))
@@ -40,7 +42,7 @@ class Applier:
     def check(self) -> None:
         """Raise CloudFileInvalid if the file contradicts what the cloud has. Changes nothing, and needs no start."""
         ids = projects.list_ids(self._api)
-        compute.check_hosts(self._api, self._file, self._assembly.hosts)
+        compute.check_hosts(self._api, self._file, self._hosts)
         storage.match_images(self._api, self._file, ids["admin"])
         networks.check(self._embedded.network, self._file, ids)
 
@@ -50,7 +52,7 @@ class Applier:
         ids = projects.apply_projects(api, file)
         if self._temporary:
             self._embedded.remove_quotas()  # of the new projects too
-        compute.apply_hosts(api, file, self._assembly.hosts)
+        compute.apply_hosts(api, file, self._hosts)
         compute.apply_flavors(api, file)
         storage.apply_images(api, file, ids["admin"])
         storage.apply_volume_types(api, file)

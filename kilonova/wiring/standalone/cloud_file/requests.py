@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.conf.cloud_file import CloudFile, CloudFileInvalid
 from kilonova.core import json
-from kilonova.core.errors import KilonovaError, Unavailable
+from kilonova.core.errors import Invalid, KilonovaError, Unavailable
 from kilonova.core.yaml_structs import Located
 from kilonova.http.transport import WsgiTransport
 
@@ -17,7 +17,7 @@ _MICROVERSIONS = "compute 2.86, volume 3.0"  # from 2.86 on, extra specs are val
 COMPUTE, IDENTITY, IMAGE, VOLUME = "/compute/v2.1", "/identity/v3", "/image/v2", "/volume/v3"
 
 
-class RequestRefused(KilonovaError):
+class RequestRefused(Invalid):
     code = "request_refused"
 
 
