@@ -106,7 +106,7 @@ class Assembly:
     embedded: EmbeddedServices
     databases: Databases
     qemu_hosts: QemuHosts | None
-    driver: Driver
+    hosts: list[str]
 
 
 def assemble(
@@ -143,7 +143,7 @@ def assemble(
     qemu_hosts = _create_qemu_hosts(conf, settings, api, embedded) if settings.use_qemu else None
     if qemu_hosts:
         embedded_parts += qemu_hosts.create_parts(embedded, apps["metadata"], _get_metadata_secret(conf, settings))
-    agent, hypervisors, driver = _create_agent(conf, settings, api, qemu_hosts)
+    agent, hypervisors = _create_agent(conf, settings, api, qemu_hosts)
     lab = create_lab(settings, api, agent, directory, controls)
     apps |= create_lab_apps(lab, embedded)
     consoles = create_console_proxy(conf, api)
@@ -159,7 +159,7 @@ def assemble(
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
     root.app = mount_apps(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
     root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings)
-    return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, driver)
+    return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, list(agent.hosts))
 
 
 def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in_order: Pool | None) -> Conductor:
@@ -313,8 +313,8 @@ def _create_qemu_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, e
 
 def _create_agent(
     conf: Any, settings: AllInOneSettings, api: ApiContext, qemu_hosts: QemuHosts | None
-) -> tuple[Agent, Part, Driver]:
-    """Return the agent of all hypervisors, the component that starts and stops it, and its driver."""
+) -> tuple[Agent, Part]:
+    """Create the agent of all hypervisors, and the component that starts and stops it."""
     directory = settings.state_dir
     all_hosts = settings.seed is not None or settings.temporary or bool(qemu_hosts or settings.cloud_file)
     driver = qemu_hosts.driver if qemu_hosts else open_driver(conf, directory, AgentSources(api.bus, api.images))
@@ -322,7 +322,7 @@ def _create_agent(
         driver.look_each = _LAB_INCIDENT_POLL_INTERVAL
     identity = load_agent_id(directory, "all-in-one", conf.sqlite_synchronous)
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
-    return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver)), driver
+    return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
 
 
 def _start_agent(agent: Agent, all_hosts: bool) -> None:

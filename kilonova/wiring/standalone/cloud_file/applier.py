@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final, cast
+from typing import Final
 
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.cloud_file import CloudFile
 from kilonova.embedded.network.tables import milestones
 from kilonova.http.transport import WsgiTransport
-from kilonova.virt.driver import Inventory
 from kilonova.wiring.process_components import strip_path_prefix
 from kilonova.wiring.standalone.all_in_one import Assembly
 from kilonova.wiring.standalone.cloud_file import compute, networks, projects, storage
@@ -22,8 +21,7 @@ class Applier:
     """The application of a cloud file to one assembled cloud."""
 
     def __init__(self, file: CloudFile, assembly: Assembly, settings: AllInOneSettings) -> None:
-        self._file, self._temporary = file, settings.temporary
-        self._hosts = list(cast("Inventory", assembly.driver).hosts())
+        self._file, self._hosts, self._temporary = file, assembly.hosts, settings.temporary
         self._embedded = assembly.embedded
         transport = WsgiTransport(strip_path_prefix(settings.prefix, assembly.app))
         self._api = Api(transport, settings.base_url, self._embedded.create_service_account("nova"))
