@@ -1,4 +1,4 @@
-"""Data for the web UI's map of the cloud: zones, hosts with their utilization, and their servers.
+"""Data for the web UI's map of the cloud: zones, hosts with their utilization, their servers, and problems.
 
 Clients poll it. A cheap version string tells them whether it has changed, so there is no long polling and no process
 keeps state.
@@ -10,16 +10,17 @@ import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from itertools import groupby
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import read_cell, read_each
 from kilonova.core import clock, liveness
 from kilonova.core.states import to_status
 from kilonova.db.queries import cloud_overview, zones
-from kilonova.db.queries.cloud_overview import HostRow, ServerRow
+from kilonova.db.queries.cloud_overview import HostRow, ServerRow, ServiceRow
 
 Doc = dict[str, Any]
 
@@ -85,7 +86,34 @@ def read(api: ApiContext, selection: HostSelection) -> Doc:
     }
 
 
-def _get_host_states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
+def read_problems(api: ApiContext) -> Doc:
+    """Return the hosts that are down or disabled, the number of servers in ERROR, and the cells that are down.
+
+    All such hosts are counted, but only MAX_HOSTS are listed, those that are down first.
+    """
+    since = clock.utcnow() - timedelta(seconds=api.settings.service_down_time)
+    found = read_each(api, partial(cloud_overview.list_doubtful_hosts, since=since))
+    services = {row.name: row for _, rows in found for row in rows or ()}
+    state_of = {name: state for name, state in _get_host_states(api, list(services.values())).items() if state != "up"}
+    names = sorted(state_of, key=lambda name: (state_of[name] != "down", name))[:MAX_HOSTS]
+    servers: Counter[str] = Counter()
+    for _, counts in read_each(api, partial(cloud_overview.count_servers_by_host, names=names)) if names else ():
+        servers.update(counts)
+    errors = {cell.name: read_cell(cell, cloud_overview.count_servers_in_error) for cell in api.cells.list_all()}
+    totals = Counter(state_of.values())
+    return {
+        "hosts": [
+            {"name": name, "state": state_of[name], "reason": services[name].disabled_reason, "servers": servers[name]}
+            for name in names
+        ],
+        "hosts_down": totals["down"],
+        "hosts_disabled": totals["disabled"],
+        "servers_in_error": sum(filter(None, errors.values())),
+        "cells_down": [name for name, count in errors.items() if count is None],
+    }
+
+
+def _get_host_states(api: ApiContext, hosts: Sequence[HostRow | ServiceRow]) -> dict[str, str]:
     now, down_time = clock.utcnow(), api.settings.service_down_time
     alive = {seen: liveness.is_up(seen, now, down_time) for seen in {row.last_seen for row in hosts}}
     return {
@@ -132,6 +160,7 @@ def _build_zone_entry(name: str, hosts: list[HostRow], state_of: dict[str, str])
         "name": name,
         "host_count": len(hosts),
         "unavailable": sum(state_of[row.name] != "up" for row in hosts),
+        "down": sum(state_of[row.name] == "down" for row in hosts),
         "hosts_by_fill": [tenths[tenth] for tenth in range(10)],
         **_sum_usage(hosts),
     }

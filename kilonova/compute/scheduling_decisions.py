@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_cell
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.scheduling.decision import Decision
-from kilonova.db.queries import decisions
+from kilonova.db.queries import cloud_overview, decisions
 from kilonova.db.queries.decisions import DecisionFilter as DecisionFilter
 from kilonova.db.queries.decisions import DecisionSummary
 
@@ -38,6 +41,34 @@ class FoundDecision:
     number: int
     decision: Decision
     older: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """The first server of a scheduling decision, and the server action that needed a host, such as `resize`.
+
+    name, action: None if no reachable cell has a record of them.
+    """
+
+    id: str
+    name: str | None
+    action: str | None
+
+
+def find_subjects(api: ApiContext, rows: Sequence[DecisionSummary]) -> dict[int, Subject]:
+    """Return the first server and the action of each scheduling decision, by the decision's number."""
+    first = decisions.get_first_servers(api.cells.api, [row.id for row in rows])
+    servers, requests = sorted(set(first.values())), [row.request_id for row in rows if row.request_id]
+    names: dict[str, str] = {}
+    actions: dict[tuple[str, str | None], str] = {}
+    for cell in api.cells.list_all() if servers else ():
+        names |= read_cell(cell, partial(cloud_overview.get_server_names, servers=servers)) or {}
+        actions |= read_cell(cell, partial(cloud_overview.get_action_names, servers=servers, requests=requests)) or {}
+    return {
+        row.id: Subject(server, names.get(server), actions.get((server, row.request_id)))
+        for row in rows
+        if (server := first.get(row.id))
+    }
 
 
 def list_page(api: ApiContext, filters: DecisionFilter, limit: int, marker: str | None) -> list[DecisionSummary]:

@@ -22,6 +22,8 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 PASS = Verdict(True)
+UNAVAILABLE = "its compute service "
+"""The beginning of each reason that rejects a host for all requests, because it is down or disabled."""
 
 
 def fail(reason: str, *numbers: Any) -> Verdict:

@@ -132,3 +132,43 @@ def test_a_slow_eligibility_request_is_cut_short_and_blocks_only_others_of_its_k
         delete(here.demo, boot(here.demo.at("2.37"), networks="none")["id"])
         go_on.set()
     assert (len(first.result()["rows"]), first.result()["omitted"]) == (1, {"rows": 2, "columns": 0})
+
+
+def test_unavailable_hosts_and_failed_servers_are_summed_up(here: RunningCloud) -> None:
+    def problems() -> Any:
+        return here.admin.get("/problems", service=SERVICE)["problems"]
+
+    def set_service(host: str, **fields: Any) -> None:
+        (service,) = here.admin.at("2.53").get(f"/os-services?host={host}&binary=nova-compute")["services"]
+        here.admin.at("2.53").ok("PUT", f"/os-services/{service['id']}", fields)
+
+    healthy = problems()
+    assert healthy == {"hosts": [], "hosts_down": 0, "hosts_disabled": 0, "servers_in_error": 0, "cells_down": []}
+    server = boot(here.admin.at("2.37"), networks="none", availability_zone="nova:sim-0003")["id"]
+    here.admin.ok("POST", f"/servers/{server}/action", {"os-resetState": {"state": "error"}})
+    set_service("sim-0002", status="disabled", disabled_reason="new fans")
+    set_service("sim-0003", forced_down=True)
+    hosts = [
+        {"name": "sim-0003", "state": "down", "reason": None, "servers": 1},
+        {"name": "sim-0002", "state": "disabled", "reason": "new fans", "servers": 0},
+    ]
+    assert problems() == healthy | {"hosts": hosts, "hosts_down": 1, "hosts_disabled": 1, "servers_in_error": 1}
+    wait_until(lambda: verdicts(get_eligibility(here), "m1.tiny") == "allowed partly empty blocked")
+    reasons = [sorted(row["unavailable"] for row in cell["reasons"]) for cell in cells(get_eligibility(here), "huge")]
+    assert reasons == [[False], [False, True], [], [True]]
+    set_service("sim-0002", status="enabled")
+    set_service("sim-0003", forced_down=False)
+    delete(here.admin, server)
+    assert problems() == healthy
+
+
+def test_listed_decisions_name_their_first_server_and_its_action(here: RunningCloud) -> None:
+    def subjects() -> Any:
+        found = here.admin.get(f"/decisions?with_subject=true&server={server}", service=SERVICE)["decisions"]
+        return [row["subject"] for row in found]
+
+    server = boot(here.admin.at("2.37"), name="mover", networks="none")["id"]
+    here.admin.ok("POST", f"/servers/{server}/action", {"migrate": None})
+    wait_until(lambda: len(subjects()) == 2)
+    delete(here.admin, server)
+    assert subjects() == [{"id": server, "name": "mover", "action": action} for action in ("migrate", "create")]

@@ -1,4 +1,4 @@
-"""/map: zones, hosts and their servers in one document, for clients that draw the cloud."""
+"""/map, /problems: zones, hosts and their servers in one document, and a summary of failures."""
 
 from __future__ import annotations
 
@@ -23,6 +23,11 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
     return {"version": version, "map": None if unchanged else cloud_overview.read(req.api, _parse_selection(req.query))}
 
 
+def show_problems(req: SchedulerRequest) -> dict[str, Any]:
+    """Show the hosts that are down or disabled, the number of servers in ERROR, and the cells that are down."""
+    return {"problems": cloud_overview.read_problems(req.api)}
+
+
 def _parse_selection(query: dict[str, Any]) -> cloud_overview.HostSelection:
     hosts = query.get("hosts", "").split(",")
     return cloud_overview.HostSelection(
@@ -30,4 +35,7 @@ def _parse_selection(query: dict[str, Any]) -> cloud_overview.HostSelection:
     )
 
 
-OPS: Final = (Op("GET", "/map", show, policy="scheduler:map", query=_QUERY),)
+OPS: Final = (
+    Op("GET", "/map", show, policy="scheduler:map", query=_QUERY),
+    Op("GET", "/problems", show_problems, policy="scheduler:problems"),
+)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, Final
 
+import msgspec
+
 from kilonova.api.scheduler.decision_summary import summarize_for_owner
 from kilonova.api.scheduler.decision_view import format_decision, format_host_names, format_host_outcome
 from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
@@ -25,7 +27,7 @@ LIST_QUERY = Query(
     (
         LIMIT, MARKER, Param("server", UUID), Param("request_id", _TEXT), Param("project_id", _TEXT),
         Param("outcome", Enum(*(outcome.value for outcome in Outcome))), Param("host", _TEXT), Param("since", _TIME),
-        Param("before", _TIME),
+        Param("before", _TIME), Param("with_subject", Bool()),
     ),
     strict=True,
 )  # fmt: skip
@@ -47,10 +49,17 @@ DECISION = View(
 
 
 def index(req: SchedulerRequest) -> dict[str, Any]:
-    """List scheduling decisions, newest first."""
+    """List scheduling decisions, newest first.
+
+    The query parameter `with_subject` adds the id and name of each decision's first server, and the server action.
+    """
     size = get_page_size(req, req.api.settings.max_limit)
     rows = scheduling_decisions.list_page(req.api, _parse_filter(req.query), size, req.query.get("marker"))
     document = {"decisions": DECISION.render_list(rows, req)}
+    if req.query.get("with_subject"):
+        subjects = scheduling_decisions.find_subjects(req.api, rows)
+        for entry in document["decisions"]:
+            entry["subject"] = msgspec.to_builtins(subjects.get(entry["id"]))
     marker = str(rows[-1].id) if rows else ""
     return add_links(document, "decisions_links", build_next_link(req, "decisions", len(rows), size, marker))
 

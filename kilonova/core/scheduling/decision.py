@@ -162,6 +162,13 @@ class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
     owner_cause: str = ""
 
 
+class _Servers(msgspec.Struct):
+    """The one field of a decision that lists need."""
+
+    servers: tuple[str, ...] = ()
+
+
+_decode_servers = msgspec.msgpack.Decoder(_Servers).decode
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Decision).decode
 
@@ -182,6 +189,11 @@ def pack(decision: Decision) -> bytes:
 def unpack(data: bytes) -> Decision:
     """Decompress and parse a scheduling decision that `pack` serialized."""
     return _decode(zlib.decompress(data))
+
+
+def unpack_servers(data: bytes) -> tuple[str, ...]:
+    """Return the server UUIDs of a decision that `pack` serialized, without parsing the rest."""
+    return _decode_servers(zlib.decompress(data)).servers
 
 
 def _keep_all(decision: Decision) -> Decision:

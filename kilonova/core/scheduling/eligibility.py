@@ -49,11 +49,15 @@ class Column(msgspec.Struct, frozen=True):
 
 
 class Rejection(msgspec.Struct, frozen=True):
-    """The number of hosts that a filter, a request filter or Placement rejects for one reason."""
+    """The number of hosts that a filter, a request filter or Placement rejects for one reason.
+
+    unavailable: the hosts are down or disabled, so the reason does not depend on the request.
+    """
 
     by: str
     hosts: int
     text: str
+    unavailable: bool = False
 
 
 class Cell(msgspec.Struct, frozen=True):

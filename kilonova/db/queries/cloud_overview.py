@@ -8,15 +8,16 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.db.cell_schema import compute_nodes, instances, services
+from kilonova.db.cell_schema import compute_nodes, instance_actions, instances, services
 from kilonova.db.queries.compute_nodes import LAST_SEEN, WITH_SERVICES
 from kilonova.sql.connection import Connection
 
-_N, _S, _I = compute_nodes.c, services.c, instances.c
+_N, _S, _I, _A = compute_nodes.c, services.c, instances.c, instance_actions.c
 _EXISTS = _I.deleted == sa.false()
+_LAST_SEEN = sa.type_coerce(LAST_SEEN, _S.last_seen_up.type)
 
 _HOSTS = sa.select(
-    _N.host, _N.running_vms, _S.disabled, _S.forced_down, sa.type_coerce(LAST_SEEN, _S.last_seen_up.type),
+    _N.host, _N.running_vms, _S.disabled, _S.forced_down, _LAST_SEEN,
     _N.vcpus_used, _N.vcpus * _N.cpu_allocation_ratio,
     _N.memory_mb_used, _N.memory_mb * _N.ram_allocation_ratio,
     _N.local_gb_used, _N.local_gb * _N.disk_allocation_ratio,
@@ -27,6 +28,23 @@ _SERVERS = (
     .where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), _EXISTS, _I.hidden == sa.false())
     .order_by(_I.host, _I.created_at, _I.id)
     .limit(sa.bindparam("b_limit", type_=sa.Integer))
+)
+_DOUBTFUL_HOSTS = (
+    sa.select(_N.host, _S.disabled, _S.disabled_reason, _S.forced_down, _LAST_SEEN)
+    .select_from(WITH_SERVICES)
+    .where(sa.or_(_S.disabled, _S.forced_down, _LAST_SEEN.is_(None), sa.bindparam("b_since") > _LAST_SEEN))
+)
+_COUNT = sa.select(sa.func.count()).where(_EXISTS, _I.hidden == sa.false())
+_COUNT_IN_ERROR = _COUNT.where(_I.vm_state == "error")
+_COUNT_BY_HOST = (
+    _COUNT.add_columns(_I.host).where(_I.host.in_(sa.bindparam("b_hosts", expanding=True))).group_by(_I.host)
+)
+_NAMES = sa.select(_I.uuid, _I.display_name).where(_I.uuid.in_(sa.bindparam("b_servers", expanding=True)))
+_ACTIONS = (
+    sa.select(_A.instance_uuid, _A.request_id, _A.action)
+    .where(_A.instance_uuid.in_(sa.bindparam("b_servers", expanding=True)))
+    .where(_A.request_id.in_(sa.bindparam("b_requests", expanding=True)))
+    .order_by(_A.id.desc())
 )
 _LAST_CHANGES = sa.select(
     sa.select(sa.func.max(_I.id)).scalar_subquery(),
@@ -54,6 +72,16 @@ class HostRow(NamedTuple):
     disk_gb: float
 
 
+class ServiceRow(NamedTuple):
+    """The state of a host's compute service."""
+
+    name: str
+    disabled: bool
+    disabled_reason: str | None
+    forced_down: bool
+    last_seen: datetime | None
+
+
 class ServerRow(NamedTuple):
     """A server as the web UI's overview of hosts shows it."""
 
@@ -75,6 +103,34 @@ def list_hosts(connection: Connection) -> list[HostRow]:
 def list_servers(connection: Connection, names: Sequence[str], limit: int) -> list[ServerRow]:
     """Return up to `limit` servers on these hosts, ordered by host and creation time."""
     return list(map(ServerRow._make, connection.execute(_SERVERS, {"b_hosts": list(names), "b_limit": limit})))
+
+
+def list_doubtful_hosts(connection: Connection, since: datetime) -> list[ServiceRow]:
+    """Return the hosts that are disabled or forced down, or have sent no heartbeat since the given time."""
+    return list(map(ServiceRow._make, connection.execute(_DOUBTFUL_HOSTS, {"b_since": since})))
+
+
+def count_servers_by_host(connection: Connection, names: Sequence[str]) -> dict[str, int]:
+    """Return the number of servers on each of these hosts that has any."""
+    return {host: count for count, host in connection.execute(_COUNT_BY_HOST, {"b_hosts": list(names)})}
+
+
+def count_servers_in_error(connection: Connection) -> int:
+    """Return the number of servers in the state ERROR."""
+    return int(connection.execute(_COUNT_IN_ERROR).scalar() or 0)
+
+
+def get_server_names(connection: Connection, servers: Sequence[str]) -> dict[str, str]:
+    """Return the names of servers by UUID, including deleted servers."""
+    return {row.uuid: row.display_name for row in connection.execute(_NAMES, {"b_servers": list(servers)})}
+
+
+def get_action_names(
+    connection: Connection, servers: Sequence[str], requests: Sequence[str]
+) -> dict[tuple[str, str | None], str]:
+    """Return the name of the first action of each of these requests on each of these servers, by server and request."""
+    rows = connection.execute(_ACTIONS, {"b_servers": list(servers), "b_requests": list(requests)})
+    return {(server, request): action for server, request, action in rows}
 
 
 def get_change_markers(connection: Connection) -> list[object]:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 import sqlalchemy as sa
 
-from kilonova.core.scheduling.decision import Decision, pack, unpack
+from kilonova.core.scheduling.decision import Decision, pack, unpack, unpack_servers
 from kilonova.db.api_schema import scheduler_decision_servers, scheduler_decisions
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -31,6 +31,7 @@ _OLD = sa.select(_D.id).where(_D.id <= sa.bindparam("b_upto")).order_by(_D.id).l
 _DELETE = sa.delete(scheduler_decisions).where(_D.id.in_(sa.bindparam("b_ids", expanding=True)))
 _DELETE_SERVERS = sa.delete(scheduler_decision_servers).where(_S.decision_id.in_(sa.bindparam("b_ids", expanding=True)))
 _BY_ID = sa.select(_D.id, _D.decision).where(_D.id == sa.bindparam("b_id"))
+_BY_IDS = sa.select(_D.id, _D.decision).where(_D.id.in_(sa.bindparam("b_ids", expanding=True)))
 _LATEST = sa.select(_D.decision).order_by(_D.id.desc()).limit(sa.bindparam("b_most"))
 _SERVERS_OF = sa.select(_S.decision_id).where(_S.server_uuid == sa.bindparam("b_server"))
 _OF_SERVER = sa.select(_D.id).where(_D.id.in_(_SERVERS_OF)).order_by(_D.id.desc()).limit(sa.bindparam("b_most"))
@@ -163,6 +164,13 @@ def get(database: Database, decision_id: int) -> Decision | None:
     """Return the full record of a scheduling decision by id, or None."""
     with database.read() as connection:
         return _read(connection, decision_id)
+
+
+def get_first_servers(database: Database, decision_ids: Sequence[int]) -> dict[int, str]:
+    """Return the UUID of the first server of each scheduling decision, by the decision's id."""
+    with database.read() as connection:
+        rows = list(connection.execute(_BY_IDS, {"b_ids": list(decision_ids)}))
+    return {row.id: servers[0] for row in rows if (servers := unpack_servers(row.decision))}
 
 
 def list_ids_for_server(database: Database, server: str, limit: int) -> Sequence[int]:

@@ -29,7 +29,7 @@ from kilonova.scheduler.pipeline_components import Pipeline
 from kilonova.scheduler.pipeline_stages import run_filters
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.verdict import Verdict, fail
+from kilonova.scheduler.verdict import UNAVAILABLE, Verdict, fail
 
 TIME_LIMIT = 5.0
 _MAX_REASONS: Final = 5
@@ -163,7 +163,7 @@ def _build_cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]
     if not verdicts:
         return Cell("allowed", len(hosts), "Every host has room and passes all filters.")
     rejections = [
-        Rejection(by, row.hosts, row.text)
+        Rejection(by, row.hosts, row.text, row.text.startswith(UNAVAILABLE))
         for by, filter_verdicts in verdicts.items()
         for row in group_verdicts(filter_verdicts)
     ]

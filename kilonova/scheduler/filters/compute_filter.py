@@ -27,7 +27,10 @@ def _check(snapshot: HostSnapshot, state: HostState) -> Verdict:
             LOG.debug("%s is forced down", row.host)
             return fail("its compute service is forced down")
         LOG.warning("%s has not been heard from in a while", row.host)
-        return fail("its compute service was last heard from at {}", snapshot.heard_from(row) or "no time")
+        heard = snapshot.heard_from(row)
+        return fail(
+            "its compute service was last heard from at {}", f"{heard:%Y-%m-%d %H:%M:%S} UTC" if heard else "no time"
+        )
     return PASS
 
 

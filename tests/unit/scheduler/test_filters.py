@@ -36,7 +36,10 @@ def verdict(row: Filter, asked: Request, host: HostState) -> Verdict:
         ({}, ""),
         ({"service_disabled": True}, "disabled (no reason given)"),
         ({"service_disabled": True, "service_disabled_reason": "broken fan"}, "broken fan"),
-        ({"alive": False, "agent": None, "last_seen_up": datetime(2026, 5, 1)}, "last heard from at 2026-05-01"),
+        (
+            {"alive": False, "agent": None, "last_seen_up": datetime(2026, 5, 1, 2, 3, 4, 5)},
+            "at 2026-05-01 02:03:04 UTC",
+        ),
         ({"alive": False, "agent": "agent"}, f"last heard from at {WHEN}"),
         ({"alive": False, "forced_down": True}, "forced down"),
     ],
