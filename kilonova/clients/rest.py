@@ -187,6 +187,12 @@ class RestClient:
             service_tokens=self._service_tokens,
         )
 
+    def with_token(self, token: str) -> Self:
+        """Return a client that sends only this token, without a service token."""
+        return type(self)(
+            self.service, self._endpoint, self._transport, FixedToken(token), microversion=self._microversion
+        )
+
     def without_service_token(self) -> Self:
         """Return a client that sends only the caller's token, without a service token."""
         own = self._tokens.caller if isinstance(self._tokens, WithServiceToken) else self._tokens

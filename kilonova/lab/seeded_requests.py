@@ -14,6 +14,7 @@ from kilonova.core import clock, seeded_random
 from kilonova.core.concurrency import run_token
 from kilonova.db.queries import workflow_progress
 from kilonova.http.middleware import WsgiApp
+from kilonova.http.session_path import strip_session_prefix
 
 _STALL_TIMEOUT: Final = 1.0  # seconds without a step after which workflows count as delayed on purpose
 _MAX_WAIT: Final = 10.0  # seconds
@@ -29,7 +30,7 @@ class SeededRequestMiddleware:
         self._stalled: set[tuple[str, int]] = set()
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        method, path = environ["REQUEST_METHOD"], environ.get("PATH_INFO", "")
+        method, path = environ["REQUEST_METHOD"], strip_session_prefix(environ.get("PATH_INFO", ""))
         reads = method in ("GET", "HEAD")
         source = self._seed.derive_source("read" if reads else "write", f"{method} {path}")
         if not reads and not path.startswith(_NEVER_WAIT):

@@ -1,86 +1,43 @@
-"""The WSGI application of the web UI: serves its HTML, and its static files and sign-in operations below `/page`."""
+"""The WSGI application of the web UI: serves its HTML, and its files, sign-in and API calls below `/page`."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 from urllib.parse import quote
 
+from kilonova.core.errors import KilonovaError
 from kilonova.http import middleware
 from kilonova.http.app import App, HttpService, StartResponse, mount
-from kilonova.http.client_address import get_client_address
-from kilonova.http.error_format import ComputeErrorFormat
-from kilonova.http.fields import Field, Obj, Str
-from kilonova.http.operation import Op, Request, Response
-from kilonova.webui import sign_in, static_files
+from kilonova.http.error_format import REASONS, ComputeErrorFormat
+from kilonova.http.session_path import strip_session_prefix
+from kilonova.webui import session_cookie, static_files
+from kilonova.webui.operations import NO_STORE, OPS
 from kilonova.webui.sign_in import WebUiContext
 
 WsgiApp = Callable[[dict[str, Any], StartResponse], Iterable[bytes]]
-PageRequest = Request[WebUiContext, None]
 
 _JAVA: Final = "text/html, image/gif, image/jpeg"
 """The beginning of the Accept header that Java's HTTP client sends by default."""
-
-
-def describe(req: PageRequest) -> dict[str, Any]:
-    """List the APIs served at the web UI's address, and say whether one-time sign-in keys are accepted."""
-    return {"services": req.api.services, "keys": req.api.owner is not None}
-
-
-def sign_in_with_password(req: PageRequest) -> Response:
-    """Sign in with a password."""
-    return _build_session_response(sign_in.by_password(req.api, _get_client_address(req), **req.body))
-
-
-def sign_in_with_credential(req: PageRequest) -> Response:
-    """Sign in with an application credential."""
-    return _build_session_response(sign_in.by_credential(req.api, _get_client_address(req), req.body))
-
-
-def sign_in_with_key(req: PageRequest) -> Response:
-    """Sign in with a one-time key."""
-    host = re.sub(r":\d+$", "", req.header("Host") or "").strip("[]")
-    return _build_session_response(sign_in.by_key(req.api, _get_client_address(req), host, req.body["key"]))
-
-
-def sign_out(req: PageRequest) -> None:
-    """Revoke the token of the request."""
-    sign_in.revoke(req.api, _get_client_address(req), req.header("X-Auth-Token") or "")
-
-
-def _get_client_address(req: PageRequest) -> str:
-    return (get_client_address(req.environ) or "127.0.0.1").partition("/")[0]
-
-
-def _build_session_response(session: dict[str, Any]) -> Response:
-    return Response({"session": session}, headers=(("Cache-Control", "no-store"),))
-
-
-def _required_fields(*names: str) -> list[Field]:
-    return [Field(name, Str(1, 4096), required=True) for name in names]
-
-
-_PASSWORD = Obj(*_required_fields("user", "password", "project"), Field("domain", Str(1, 255)))
-_CREDENTIAL = Obj(*_required_fields("id", "secret"))
-
-OPS: Final = (
-    Op("GET", "/cloud", describe, auth=False),
-    Op("POST", "/sign-in/password", sign_in_with_password, body=_PASSWORD, auth=False, errors=(503,)),
-    Op("POST", "/sign-in/credential", sign_in_with_credential, body=_CREDENTIAL, auth=False, errors=(503,)),
-    Op("POST", "/sign-in/key", sign_in_with_key, body=Obj(*_required_fields("key")), auth=False, errors=(503,)),
-    Op("POST", "/sign-out", sign_out, auth=False, ok=204, errors=(503,)),
-)
 _OPERATION_PATHS: Final = frozenset(f"/page{op.path}" for op in OPS)
+_SESSION_APIS: Final = ("/compute/", "/scheduler/", "/lab/", "/load-balancer/")
+"""The APIs that a session can call. The identity API is not among them, because it would give scripts credentials."""
+_ERRORS: Final = ComputeErrorFormat(media_types=("application/json",))
 
 
 def make_app(page: WebUiContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
     """Build the WSGI application that serves the web UI and passes all other requests to `apis`."""
-    service = HttpService("page", OPS, page, ComputeErrorFormat(media_types=("application/json",)))
-    operations = mount({"page": middleware.build_pipeline(App(service), service="page", settings=settings)}, apis)
+    service = HttpService("page", OPS, page, _ERRORS)
+    operations: WsgiApp = mount(
+        {"page": middleware.build_pipeline(App(service), service="page", settings=settings)}, apis
+    )
 
     def dispatch(environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
         path = environ.get("PATH_INFO") or "/"
+        if (rest := strip_session_prefix(path)) != path:
+            if rest.startswith(_SESSION_APIS):
+                return _call_with_session(apis, rest, environ, start)
+            return operations(environ, start)
         fallback: WsgiApp = operations if path in _OPERATION_PATHS else apis
         if environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
             return fallback(environ, start)
@@ -95,6 +52,20 @@ def make_app(page: WebUiContext, apis: WsgiApp, settings: middleware.MiddlewareS
         return fallback(environ, start)
 
     return dispatch
+
+
+def _call_with_session(apis: WsgiApp, path: str, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
+    """Pass a request on to the API at `path`, with the session's token in the place of the cookie and its key."""
+    try:
+        token = session_cookie.read_token(environ)
+    except KilonovaError as error:
+        status, headers, body = _ERRORS.format_fault(error.status, error.text, environ, None)
+        start(f"{status} {REASONS[status]}", [*headers, ("Content-Length", str(len(body)))])
+        return () if environ["REQUEST_METHOD"] == "HEAD" else (body,)
+    del environ["HTTP_COOKIE"], environ["HTTP_X_KILONOVA_SESSION"]
+    environ.update(PATH_INFO=path, HTTP_X_AUTH_TOKEN=token)
+    # Unlike with a token in a header, a proxy might not notice that the response is for one user only.
+    return apis(environ, lambda status, headers, *more: start(status, [*headers, NO_STORE], *more))
 
 
 def _is_browser(accept: str) -> bool:

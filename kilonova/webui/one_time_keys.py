@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
+import os
 from contextlib import suppress
 from datetime import UTC
 from pathlib import Path
@@ -48,6 +49,12 @@ def is_valid(state_dir: Path, key: str) -> bool:
     """Return whether a key was issued, and is neither used nor expired."""
     _remove_expired(state_dir)
     return _get_path(state_dir, key).exists()
+
+
+def extend(state_dir: Path, key: str) -> None:
+    """Restart the lifetime of a key, unless it has been used."""
+    with suppress(FileNotFoundError):
+        os.utime(_get_path(state_dir, key))
 
 
 def consume(state_dir: Path, key: str) -> bool:

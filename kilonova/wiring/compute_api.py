@@ -73,4 +73,4 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiAp
     )
     apps = {"compute": compute, "scheduler": scheduler}
     apis = with_request_log(mount_apps(apps, lambda: True, otherwise=compute))
-    return add_web_ui_with_keystone(apis, apps, conf, shared.clients.identity)
+    return add_web_ui_with_keystone(apis, apps, conf, shared.clients)

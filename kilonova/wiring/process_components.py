@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 from kilonova.clients.accelerators import HttpAccelerators
@@ -30,7 +31,10 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """A process's HTTP clients of the other OpenStack services."""
+    """A process's HTTP clients of the other OpenStack services.
+
+    rest: returns the plain REST client for an option group such as `glance`.
+    """
 
     images: HttpImages
     network: HttpNetwork
@@ -40,6 +44,7 @@ class Clients:
     accelerators: HttpAccelerators
     baremetal: HttpBareMetal
     shares: HttpShares
+    rest: Callable[[str], RestClient]
 
 
 def build_clients(rest: Callable[[str], RestClient]) -> Clients:
@@ -47,6 +52,7 @@ def build_clients(rest: Callable[[str], RestClient]) -> Clients:
 
     rest: returns the REST client for an option group such as `glance`.
     """
+    rest = cache(rest)
     return Clients(
         HttpImages(rest("glance")),
         HttpNetwork(rest("neutron")),
@@ -56,6 +62,7 @@ def build_clients(rest: Callable[[str], RestClient]) -> Clients:
         HttpAccelerators(rest("cyborg")),
         HttpBareMetal(rest("ironic")),
         HttpShares(rest("manila")),
+        rest,
     )
 
 

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Any
 from urllib.parse import urljoin
 
-from kilonova.clients.identity import HttpIdentity
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.http import middleware
 from kilonova.http.client_address import IN_PROCESS
@@ -15,11 +14,13 @@ from kilonova.http.transport import WsgiTransport, create_socket_transport
 from kilonova.webui import one_time_keys
 from kilonova.webui.app import make_app
 from kilonova.webui.sign_in import KeySignInSettings, WebUiContext
-from kilonova.wiring.process_components import WsgiApp
+from kilonova.wiring.process_components import Clients, WsgiApp
 from kilonova.wiring.service_users import CREDENTIALS
 
 
-def add_web_ui(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOneSettings) -> WsgiApp:
+def add_web_ui(
+    apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOneSettings, clients: Clients
+) -> WsgiApp:
     """Wrap an all-in-one cloud's APIs with the web UI. On loopback it accepts one-time sign-in keys."""
     with_keys = (
         one_time_keys.is_loopback(settings.host) and not settings.temporary
@@ -29,12 +30,13 @@ def add_web_ui(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllI
         consoles=_list_console_urls(conf),
         tokens_url=lambda: urljoin(settings.base_url, "/identity/v3/auth/tokens"),  # `apis` knows no URL prefix
         transport=partial(_create_client_transport, apis),
+        connect=clients.rest,
         owner=KeySignInSettings(settings.state_dir, settings.secrets.admin_password) if with_keys else None,
     )
     return make_app(page, apis, middleware.load_settings(conf))
 
 
-def add_web_ui_with_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, identity: HttpIdentity) -> WsgiApp:
+def add_web_ui_with_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, clients: Clients) -> WsgiApp:
     """Wrap the APIs with a web UI that signs in at an external Keystone, unless `[api] page` is off."""
     if not conf.api.page:
         return apis
@@ -42,8 +44,9 @@ def add_web_ui_with_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, 
     page = WebUiContext(
         services=tuple(sorted(services)),
         consoles=_list_console_urls(conf),
-        tokens_url=identity.get_tokens_url,
+        tokens_url=clients.identity.get_tokens_url,
         transport=lambda _client: transport,
+        connect=clients.rest,
         service_user=next(filter(None, (getattr(conf[group], "username", "") for group in CREDENTIALS)), ""),
     )
     return make_app(page, apis, middleware.load_settings(conf))

@@ -29,7 +29,7 @@ _SERVERS = (
 def fill(cloud: Cloud) -> None:
     """Afterwards the group `database` has members on 9 of the 12 hosts in the east, and 4 more did not fit."""
     for name, numbers, metadata in _AGGREGATES:
-        _aggregate(cloud, name, numbers, metadata)
+        add_aggregate(cloud, name, numbers, metadata)
     flavor = {"id": "gpu", "name": "g1.gpu", "ram": 8192, "vcpus": 4, "disk": 40}
     cloud.call("POST", f"{_COMPUTE}/flavors", {"flavor": flavor})
     specs = {"aggregate_instance_extra_specs:gpu": "true"}
@@ -56,7 +56,7 @@ def _create(cloud: Cloud, name: str, flavor: str, count: int, zone: str, **more:
     return cloud.create_server(name, flavor, min_count=count, availability_zone=zone, networks="none", **more)
 
 
-def _aggregate(cloud: Cloud, name: str, numbers: range, metadata: dict[str, str]) -> None:
+def add_aggregate(cloud: Cloud, name: str, numbers: range, metadata: dict[str, str]) -> None:
     made = cloud.call("POST", f"{_COMPUTE}/os-aggregates", {"aggregate": {"name": name}})["aggregate"]
     path = f"{_COMPUTE}/os-aggregates/{made['id']}/action"
     cloud.call("POST", path, {"set_metadata": {"metadata": metadata}})

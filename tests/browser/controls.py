@@ -15,6 +15,17 @@ def button(within: Page | Locator, name: str) -> Locator:
     return within.get_by_role("button", name=name, exact=True)
 
 
+def choose_action(page: Page, name: str) -> None:
+    """Press a button in the menu of a server's actions."""
+    page.get_by_role("button", name="More actions").click()
+    button(page.locator(".server-menu"), name).click()
+
+
+def switch_project(page: Page, name: str) -> None:
+    page.get_by_role("banner").get_by_label("Project").select_option(label=name)
+    expect(page.get_by_role("heading", name=f"of project {name}")).to_be_visible()
+
+
 def fill(within: Locator, **values: str) -> None:
     """Fill in fields, named by the beginning of their labels. An option is named by a part of its text."""
     for label, value in values.items():

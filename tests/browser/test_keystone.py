@@ -50,7 +50,9 @@ def _add_service_user(made: Deployment) -> None:
         "user"
     ]
     (role,) = admin.get("/roles?name=service", service=IDENTITY)["roles"]
-    admin.ok("PUT", f"/projects/{project['id']}/users/{user['id']}/roles/{role['id']}", service=IDENTITY)
+    (reader,) = admin.get("/roles?name=reader", service=IDENTITY)["roles"]
+    for user_id, role_id in ((user["id"], role["id"]), (admin.user, reader["id"])):
+        admin.ok("PUT", f"/projects/{project['id']}/users/{user_id}/roles/{role_id}", service=IDENTITY)
 
 
 def test_passwords_and_application_credentials_of_keystone_sign_in(browser: Browser, deployment: Deployment) -> None:
@@ -66,6 +68,12 @@ def test_passwords_and_application_credentials_of_keystone_sign_in(browser: Brow
         page.get_by_label("Project").fill("admin")
         sign_in(page, "admin", PASSWORD)
         expect(page.get_by_role("heading", name="0 hosts, 0 servers")).to_be_visible()
+        page.goto(f"{page.url}#/requests")
+        page.get_by_label("Project").select_option(label="service")
+        expect(page.get_by_role("link", name="Host eligibility")).to_be_hidden()
+        page.reload()
+        expect(page.get_by_role("heading", name="Latest requests of service")).to_be_visible()
+        page.get_by_role("link", name="Scheduler").click()
         page.get_by_role("button", name="Sign out").click()
         page.get_by_role("button", name="Application credential").click()
         page.get_by_label("Credential ID").fill(credential["id"])

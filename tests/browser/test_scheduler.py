@@ -29,7 +29,7 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
 
 
 def test_a_decision_unfolds_its_funnel_and_lights_up_the_hosts(page: Page, screenshot: Screenshot) -> None:
-    page.get_by_role("button", name="1 × m1.large").press("Enter")
+    page.get_by_role("button", name="Create replica").press("Enter")
     expect(page.locator(".chain")).to_have_text("24 → 12 → 4 → 1")
     expect(page.locator(".funnel li", has_text="Group Anti Affinity")).to_contain_text("−8 hosts")
     for fate, hosts in {"winner": 1, "fallen": 8, "absent": 12}.items():
@@ -47,7 +47,7 @@ def test_a_decision_unfolds_its_funnel_and_lights_up_the_hosts(page: Page, scree
 
 
 def test_a_decision_is_played_stage_by_stage(page: Page, screenshot: Screenshot) -> None:
-    page.get_by_role("button", name="1 × m1.large").click()
+    page.get_by_role("button", name="Create replica").click()
     for stage in range(1, 5):
         page.get_by_role("button", name="Next step").click()
         expect(page.locator(".caption")).to_contain_text(f"Stage {stage} of 8")
@@ -106,7 +106,7 @@ def test_the_page_with_its_curves_is_smaller_than_150_kb(page: Page) -> None:
 def test_a_square_blinks_while_it_builds_and_flies_when_it_migrates(page: Page, cloud: Cloud) -> None:
     fault = cloud.call("POST", "lab/faults", {"fault": {"kind": "server-hold", "server": "try-m1.small"}})["fault"]
     expect(page.locator(".fit")).to_contain_text("m1.small")
-    page.get_by_role("button", name="Create").click()
+    page.get_by_role("button", name="Create", exact=True).click()
     square = page.get_by_title("try-m1.small")
     expect(square).to_have_css("animation-name", "blink")
     cloud.call("DELETE", f"lab/faults/{fault['id']}")

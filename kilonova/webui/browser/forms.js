@@ -1,9 +1,11 @@
 /**
  * Forms that are declared as rows, inline or in a dialog, and the state of the request that they send.
  *
- * A field is {name, label, type, required, initial, help, min, options, suggestions}. type: "text" (default),
- * "password", "integer" or "number". options: a list of [value, label], or an async function that returns one.
- * suggestions: an async function that returns values to offer; others may be typed too.
+ * A field is {name, label, type, required, initial, help, min, options, preferred, suggestions, shown}.
+ * type: "text" (default), "password", "integer", "number", "lines" (a text area) or "several" (of the options).
+ * options: a list of [value, label], or an async function that returns one. preferred: a pattern for the label of the
+ * option to preselect. suggestions: an async function that returns values to offer; others may be typed too.
+ * shown(values): whether the field applies, given the values of the others.
  */
 import { loadStyle, usePoll } from "./hooks.js";
 import { html, useEffect, useRef, useState } from "./ui.js";
@@ -37,14 +39,17 @@ export function TaskResult({ task }) {
 /** onSubmit gets the values of the fields that are not empty, by name. */
 export function Form({ fields = [], verb, danger, onSubmit, onCancel }) {
   const task = useTask();
+  const [entered, setEntered] = useState({});
+  const current = ({ currentTarget }) => valuesOf(new FormData(currentTarget), fields);
+  const applying = fields.filter(({ shown }) => !shown || shown(entered));
   function submit(event) {
     event.preventDefault();
-    const values = valuesOf(new FormData(event.currentTarget), fields);
+    const values = current(event);
     task.run(() => onSubmit(values));
   }
   return html`
-    <form class="declared" onSubmit=${submit}>
-      <div class="inputs">${fields.map((field) => html`<${Field} key=${field.name} field=${field} />`)}</div>
+    <form class="declared" onSubmit=${submit} onChange=${(event) => setEntered(current(event))}>
+      <div class="inputs">${applying.map((field) => html`<${Field} key=${field.name} field=${field} />`)}</div>
       <${TaskResult} task=${task} />
       <div class="row">
         ${onCancel && html`<button type="button" onClick=${onCancel}>Cancel</button>`}
@@ -68,18 +73,37 @@ export function FormDialog({ title, text, onSubmit, onClose, ...form }) {
 
 function valuesOf(data, fields) {
   const filled = fields.filter(({ name }) => data.get(name));
-  const valueOf = ({ name, type }) => (type in STEPS ? Number(data.get(name)) : data.get(name));
+  const valueOf = ({ name, type }) => {
+    if (type === "several") return data.getAll(name);
+    return type in STEPS ? Number(data.get(name)) : data.get(name);
+  };
   return Object.fromEntries(filled.map((field) => [field.name, valueOf(field)]));
 }
 
 function Field({ field }) {
   const optional = !field.required && field.initial == null;
+  const title = html`${field.label} ${optional && html`<small>(optional)</small>`}`;
+  const help = field.help && html`<small>${field.help}</small>`;
+  if (field.type === "several") {
+    return html`<fieldset class="whole"><legend>${title}</legend><${Checkboxes} ...${field} />${help}</fieldset>`;
+  }
+  const Control = field.options ? Select : field.type === "lines" ? TextArea : Input;
   return html`
-    <label>
-      <span>${field.label} ${optional && html`<small>(optional)</small>`}</span>
-      <${field.options ? Select : Input} ...${field} optional=${optional} />
-      ${field.help && html`<small>${field.help}</small>`}
+    <label class=${Control === TextArea ? "whole" : ""}>
+      <span>${title}</span><${Control} ...${field} optional=${optional} />${help}
     </label>`;
+}
+
+const useOptions = (options) => usePoll(async () => (Array.isArray(options) ? options : options()));
+
+const TextArea = ({ name, required }) => html`
+  <textarea name=${name} required=${required} rows="3" spellcheck=${false} />`;
+
+function Checkboxes({ name, options }) {
+  const { data, error } = useOptions(options);
+  const box = ([value, label]) => html`
+    <label key=${value}><input type="checkbox" name=${name} value=${value} />${label}</label>`;
+  return html`<div class="checkboxes">${data?.map(box)}</div><${Problem} error=${error} />`;
 }
 
 function Input({ name, type = "text", required, initial, min, suggestions }) {
@@ -91,10 +115,11 @@ function Input({ name, type = "text", required, initial, min, suggestions }) {
     ${list && html`<datalist id=${list}>${data.map((value) => html`<option value=${value} />`)}</datalist>`}`;
 }
 
-function Select({ name, options, optional, initial }) {
-  const { data, error } = usePoll(async () => (Array.isArray(options) ? options : options()));
+function Select({ name, options, optional, initial, preferred }) {
+  const { data, error } = useOptions(options);
+  const first = initial ?? data?.find(([, label]) => preferred?.test(label))?.[0];
   const option = ([value, label]) => html`
-    <option key=${value} value=${value} defaultSelected=${value === initial}>${label}</option>`;
+    <option key=${value} value=${value} defaultSelected=${value === first}>${label}</option>`;
   return html`
     <select name=${name} required=${!optional}>
       ${optional && html`<option value="">Not set</option>`}

@@ -45,7 +45,7 @@ export function SignIn() {
       <div class="segments">${Object.entries(METHODS).map(choice)}</div>
       <div class="fields">${METHODS[method].fields.map(field)}</div>
       <button class="primary" disabled=${busy}>Sign in</button>
-      <p class="muted">The token stays in the memory of this tab, so a reload signs you out.</p>
+      <p class="muted">All tabs of this browser stay signed in until you sign out or the session expires.</p>
     </form>`;
 }
 

@@ -11,6 +11,9 @@ const TONES = {
 /** The CSS class for the status of a server. */
 export const toneOf = (status) => Object.keys(TONES).find((tone) => TONES[tone].includes(status)) ?? "muted";
 
+/** The CSS class for a percentage of usage. */
+export const toneOfFill = (fill) => (fill >= 95 ? "bad" : fill >= 75 ? "warn" : "accent");
+
 /** The status of a server. */
 export const Status = ({ status }) => html`<span class="badge ${toneOf(status)}">${status}</span>`;
 

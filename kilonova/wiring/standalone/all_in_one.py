@@ -158,7 +158,7 @@ def assemble(
         database.on_announced = shared.waits.notify_task_ended if shared.waits else None
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
     root.app = mount_apps(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
-    root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings)
+    root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings, clients)
     return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, list(agent.hosts))
 
 

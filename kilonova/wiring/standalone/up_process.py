@@ -17,6 +17,7 @@ from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core import log, tracing
+from kilonova.http import session_path
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
@@ -65,7 +66,7 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         settings.host,
         settings.port,
         limits,
-        streamed=build_streamed_router(*_PREFIXES),
+        streamed=build_streamed_router(*_PREFIXES, *(prefix + session_path.PREFIX for prefix in _PREFIXES)),
         mounted={prefix + ALL_IN_ONE_PATH: clouds.serve_console for prefix in _PREFIXES},
         waits=shared.waits,
         waits_for_others=openstack.calls_vendor_services,

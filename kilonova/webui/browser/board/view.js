@@ -75,10 +75,12 @@ function Names({ onChange }) {
 }
 
 function Table({ board: { columns, rows } }) {
-  const heading = ({ aggregate, hosts, metadata }) => (aggregate || hosts > 0) && html`
+  const heading = ({ aggregate, hosts, metadata }, at) => (aggregate || hosts > 0) && html`
     <th scope="col">
       <b>${aggregate ?? "In no aggregate"}</b> ${count(hosts, "host")}
       ${Object.entries(metadata).map((pair) => html`<code>${pair.join("=")}</code>`)}
+      ${unavailableIn(rows.map((row) => row.cells[at])).map((reason) => html`
+        <p class="warn">${count(reason.hosts, "host")} unavailable: ${reason.text}.</p>`)}
     </th>`;
   const line = (row) => html`
     <tr key=${row.id}><th scope="row">${row.name}</th>${row.cells.map((found, at) => cell(found, columns[at]))}</tr>`;
@@ -93,13 +95,24 @@ function Table({ board: { columns, rows } }) {
     </div>`;
 }
 
-function cell({ verdict, passing, text }, column) {
+const hostsOf = (reasons) => reasons.reduce((sum, { hosts }) => sum + hosts, 0);
+
+/** Why hosts of a column are down or disabled. In some rows, another filter rejects such hosts first. */
+function unavailableIn(cells) {
+  const lists = cells.map(({ reasons }) => reasons.filter(({ unavailable }) => unavailable));
+  return lists.sort((a, b) => hostsOf(b) - hostsOf(a))[0] ?? [];
+}
+
+/** The column's heading explains unavailable hosts, so a cell gives only the reasons that depend on its row. */
+function cell({ verdict, passing, text, reasons }, column) {
   if (!column.aggregate && !column.hosts) return null;
-  const { tone, label } = VERDICTS[verdict];
+  const own = reasons.filter(({ unavailable }) => !unavailable);
+  const { tone, label } = VERDICTS[verdict === "partly" && !own.length ? "allowed" : verdict];
+  const sentence = (reason) => `${reason.by} rejects ${count(reason.hosts, "host")}: ${reason.text}.`;
   return html`
     <td class=${tone} title=${text}>
       <b>${label}</b> ${passing > 0 && html`<small>on ${number(passing)} of ${number(column.hosts)}</small>`}
-      ${verdict !== "allowed" && html`<p>${text}</p>`}
+      ${own.length > 0 && html`<p>${own.slice(0, 2).map(sentence).join(" ")}</p>`}
     </td>`;
 }
 

@@ -1,5 +1,5 @@
 /** Loads the OpenAPI documents of the cloud, and turns them into a list of operations that can be searched. */
-import { api, session, url } from "../api.js";
+import { send, session, url } from "../api.js";
 
 const SERVICES = ["compute", "placement", "scheduler", "lab"];
 
@@ -12,7 +12,7 @@ export async function loadDocuments() {
 
 async function loadDocument(service) {
   const address = url(`${service}/openapi.json`);
-  const document = await api(`${service}/openapi.json`);
+  const document = await send(`${service}/openapi.json`);
   const prefix = new URL(document.servers[0].url, address).pathname.replace(/\/$/, "");
   const title = document.info.title.replace("Kilonova ", "");
   return { service, address, prefix, title, version: document.info.version, operations: operationsOf(document) };

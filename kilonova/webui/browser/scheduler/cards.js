@@ -1,7 +1,8 @@
 /** The cards of hosts and zones, and the details of one host. */
 import { count, memory, number } from "../format.js";
+import { HOST_STATES, ServerStatus, troubleOf } from "../health.js";
 import { html, useLayoutEffect, useMemo, useRef } from "../ui.js";
-import { Status } from "../widgets.js";
+import { toneOfFill } from "../widgets.js";
 import { Squares } from "./squares.js";
 
 export const RESOURCES = [
@@ -14,7 +15,7 @@ const FATE_TONES = { winner: "good", alternate: "accent", passed: "accent", fall
 /** The used share of [used, total]. What has no capacity is full. */
 export const percent = ([used, total]) => (total ? Math.round((100 * used) / total) : 100);
 const fillOf = (place) => Math.max(...RESOURCES.map(({ key }) => percent(place[key])));
-const toneOfFill = (fill) => (fill >= 95 ? "bad" : fill >= 75 ? "warn" : "accent");
+const stateBadge = (state) => html`<span class="badge ${HOST_STATES[state].tone}">${HOST_STATES[state].label}</span>`;
 
 function meters(place) {
   function meter({ key, label }) {
@@ -40,14 +41,16 @@ const HostContents = ({ host, onOpen }) => html`
   <div class="card ${host.state}">
     <button class="heading" onClick=${() => onOpen(host.name)}>
       <b>${host.name}</b>
-      ${host.state === "up" ? html`<span>${fillOf(host)}%</span>` : html`<span class="bad">${host.state}</span>`}
+      ${host.state === "up" ? html`<span>${fillOf(host)}%</span>` : stateBadge(host.state)}
     </button>
     ${meters(host)}
-    <${Squares} servers=${host.servers} total=${host.server_count} />
+    <${Squares} servers=${host.servers} total=${host.server_count} hostState=${host.state} />
   </div>`;
 
 /** A zone, with a histogram of its hosts from empty to full. */
 export function ZoneCard({ zone, onOpen }) {
+  const unavailable = (hosts, { tone, phrase }) => (
+    hosts > 0 && html`, <span class=${tone}>${number(hosts)} ${phrase}</span>`);
   const most = Math.max(...zone.hosts_by_fill);
   const column = (hosts, tenth) => html`
     <i class=${toneOfFill(10 * tenth + 5)} style=${{ height: hosts ? `max(3px, ${(100 * hosts) / most}%)` : "0" }}
@@ -59,7 +62,7 @@ export function ZoneCard({ zone, onOpen }) {
       </button>
       <p class="muted">
         ${count(zone.host_count, "host")}, ${count(zone.server_count, "server")}
-        ${zone.unavailable > 0 && html`, <span class="bad">${number(zone.unavailable)} down or disabled</span>`}
+        ${unavailable(zone.down, HOST_STATES.down)}${unavailable(zone.unavailable - zone.down, HOST_STATES.disabled)}
       </p>
       <div class="histogram" aria-hidden="true">${zone.hosts_by_fill.map(column)}</div>
       <p class="row spread muted" aria-hidden="true"><small>empty hosts</small><small>full hosts</small></p>
@@ -71,8 +74,12 @@ export function HostDialog({ host, fate, onClose }) {
   const dialog = useRef();
   useLayoutEffect(() => dialog.current.showModal(), []);
   const resource = ({ key, label, format }) => html`<dt>${label}</dt><dd>${host[key].map(format).join(" of ")}</dd>`;
-  const server = ({ id, name, status }) => html`
-    <li key=${id} class="row spread"><a href="#/servers/${id}">${name}</a><${Status} status=${status} /></li>`;
+  const server = (row) => html`
+    <li key=${row.id} class="row spread">
+      <a href="#/servers/${row.id}">${row.name}</a>
+      <span><${ServerStatus} server=${row} hostState=${host.state === "down" && host.state} /></span>
+    </li>`;
+  const reason = troubleOf(host.name)?.reason;
   return html`
     <dialog ref=${dialog} class="panel" aria-label=${host.name} closedby="any" onClose=${onClose}>
       <div class="stack">
@@ -80,7 +87,12 @@ export function HostDialog({ host, fate, onClose }) {
           <h2>${host.name}</h2><button onClick=${() => dialog.current.close()}>Close</button>
         </div>
         ${fate && html`<p class="hint">${fate.text}</p>`}
-        <dl><dt>Zone</dt><dd>${host.zone}</dd><dt>State</dt><dd>${host.state}</dd>${RESOURCES.map(resource)}</dl>
+        <dl>
+          <dt>Zone</dt><dd>${host.zone}</dd>
+          <dt>State</dt><dd>${host.state === "up" ? "up" : stateBadge(host.state)}</dd>
+          ${reason && html`<dt>Disabled</dt><dd>${reason}</dd>`}
+          ${RESOURCES.map(resource)}
+        </dl>
         <p class="muted">The totals include overcommitment.</p>
         <h3>${count(host.servers.length, "server")}</h3>
         <ul class="stack">${host.servers.map(server)}</ul>

@@ -1,5 +1,5 @@
 /** The live data of the view. Each poll is answered at once, and large answers come only after a change. */
-import { api } from "../api.js";
+import { api, session } from "../api.js";
 import { sleep, usePoll } from "../hooks.js";
 
 const INTERVAL = 700;
@@ -13,12 +13,12 @@ export function useMap(excerpt) {
     const { version, map } = await api(`scheduler/map?${query}&known=${previous?.version ?? ""}`, { signal });
     return map ? { ...map, version } : previous;
   }
-  return usePoll(load, INTERVAL, [query]);
+  return usePoll(load, INTERVAL, [query, session.troubledHosts]); // a missed heartbeat does not change the version
 }
 
 /** The latest decisions, newest first. */
 export function useDecisions(onlyFailed) {
-  const path = `scheduler/decisions?limit=40${onlyFailed ? "&outcome=no_valid_host" : ""}`;
+  const path = `scheduler/decisions?limit=40&with_subject=true${onlyFailed ? "&outcome=no_valid_host" : ""}`;
   async function load(signal, previous) {
     const { decisions } = await api(path, { signal });
     return JSON.stringify(decisions) === JSON.stringify(previous) ? previous : decisions;

@@ -2,9 +2,10 @@
 import { api } from "../api.js";
 import { compute } from "../compute.js";
 import { count } from "../format.js";
+import { ServerStatus } from "../health.js";
 import { usePoll } from "../hooks.js";
 import { html, useMemo, useState } from "../ui.js";
-import { PollProblem, Status } from "../widgets.js";
+import { PollProblem } from "../widgets.js";
 import { Rows } from "./decision-list.js";
 import { Legend, Squares, useMotion } from "./squares.js";
 import { Fit, flavorOption, loadFlavors } from "./what-if.js";
@@ -25,7 +26,7 @@ export function ProjectView({ chosen }) {
   useMotion(hosts);
   const rows = servers
     .filter((server, index) => index < 40 || server.id === chosen)
-    .map(({ id, created, name, status }) => ({ id, at: created, title: name, result: Status({ status }) }));
+    .map((server) => ({ id: server.id, at: server.created, title: server.name, result: ServerStatus({ server }) }));
   const status = servers.find((server) => server.id === chosen)?.status;
   return html`
     <div class="scheduler">

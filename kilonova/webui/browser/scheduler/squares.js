@@ -1,5 +1,6 @@
 /** Servers as squares, which appear when they are new and fly to their new host when they have moved. */
 import { number } from "../format.js";
+import { hostStateOf } from "../health.js";
 import { html, useLayoutEffect, useRef } from "../ui.js";
 import { toneOf } from "../widgets.js";
 
@@ -9,19 +10,26 @@ const FLIGHT = { duration: 900, easing: "ease-in-out" };
 const LEGEND = { ACTIVE: "active", BUILD: "building", MIGRATING: "moving", SHUTOFF: "off", ERROR: "error" };
 
 /** The newest servers of a host. They are links for the mouse; the keyboard reaches the same links in lists. */
-export function Squares({ servers, total }) {
+export function Squares({ servers, total, hostState }) {
   const shown = servers.slice(-MOST_SQUARES);
   const more = (servers.length || total) - shown.length;
-  const square = ({ id, name, status }) => html`
-    <a key=${id} id="server-${id}" class="square ${toneOf(status)}" href="#/servers/${id}" tabindex="-1"
-      title="${name}: ${status}" />`;
+  function square(server) {
+    const { id, name, status } = server;
+    const lost = (hostState ?? hostStateOf(server)) === "down";
+    return html`
+      <a key=${id} id="server-${id}" class="square ${lost ? "lost" : toneOf(status)}" href="#/servers/${id}"
+        tabindex="-1" title="${name}: ${lost ? `host down, was ${status}` : status}" />`;
+  }
   return html`
     <div class="squares muted" aria-hidden="true">${shown.map(square)}${more > 0 && `+${number(more)}`}</div>`;
 }
 
 export function Legend() {
   const entry = ([status, text]) => html`<span><i class="square ${toneOf(status)}" />${text}</span>`;
-  return html`<p class="row legend muted">${Object.entries(LEGEND).map(entry)}</p>`;
+  return html`
+    <p class="row legend muted">
+      ${Object.entries(LEGEND).map(entry)}<span><i class="square lost" />host down</span>
+    </p>`;
 }
 
 /** Animate the differences between each list of hosts and the one before. */

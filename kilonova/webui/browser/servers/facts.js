@@ -1,6 +1,7 @@
-/** The facts of a server: flavor, image, place, addresses and volumes. */
+/** The facts of a server: project, flavor, image, place, addresses, security groups and volumes. */
 import { attachedVolumes, flavorSize, HOST, proxied } from "../compute.js";
 import { usePoll } from "../hooks.js";
+import { useProjectNames } from "../projects.js";
 import { html } from "../ui.js";
 import { Problem } from "../widgets.js";
 
@@ -8,10 +9,12 @@ const NONE = html`<span class="muted">None</span>`;
 const line = (value, note) => html`<div>${value} <small class="muted">${note}</small></div>`;
 
 const FACTS = {
+  Project: ({ server }) => useProjectNames()(server.tenant_id),
   Flavor: ({ server: { flavor } }) => line(flavor.original_name, flavorSize(flavor)),
   Image: ({ server: { image } }) => (image ? html`<${ImageName} id=${image.id} />` : "Boots from a volume"),
   Place,
   Addresses,
+  "Security groups": SecurityGroups,
   Volumes,
   Id: ({ server }) => html`<code>${server.id}</code>`,
 };
@@ -36,6 +39,12 @@ function Addresses({ server }) {
   const lines = Object.entries(server.addresses).flatMap(([network, addresses]) =>
     addresses.map((address) => line(address.addr, `${network}, ${address["OS-EXT-IPS:type"]}`)));
   return lines.length ? lines : NONE;
+}
+
+/** The API names a group once for each port that has it. */
+function SecurityGroups({ server: { security_groups: groups = [] } }) {
+  const names = [...new Set(groups.map(({ name }) => name))];
+  return names.length ? names.map((name) => html`<div><a href="#/networks/security-groups">${name}</a></div>`) : NONE;
 }
 
 function Volumes({ server }) {

@@ -1,13 +1,15 @@
 /** One server: its facts, its actions, and tabs for its story and its consoles. A deleted server has only its story. */
 import { api } from "../api.js";
 import { compute, TASK } from "../compute.js";
+import { hostStateOf, ServerStatus } from "../health.js";
 import { usePoll } from "../hooks.js";
 import { html } from "../ui.js";
-import { Problem, Status } from "../widgets.js";
+import { Problem } from "../widgets.js";
 import { Actions, reasonOf } from "./actions.js";
 import { ConsoleLog, Screen, SerialConsole } from "./consoles.js";
 import { Facts } from "./facts.js";
 import { Story } from "./story.js";
+import { Usage } from "./usage.js";
 
 /** needs: the row of the table of actions that must allow it. */
 const TABS = [
@@ -17,24 +19,28 @@ const TABS = [
   { path: "screen", title: "Screen", content: Screen, needs: "console" },
 ];
 
+const HOST_IS_DOWN = { message: "The host is down. This server may not be running, whatever its last status." };
+
 export function Server({ id, tab }) {
   const { data, error, reload } = usePoll(() => load(id), 1000, [id]);
   const { story, server, verdicts } = (error?.status !== 404 && data) || {}; // a reset leaves no trace of a server
   return html`
     <div class="stack server">
+      <a href="#/servers">← All servers</a>
       <div class="row">
-        ${story && html`<h2>${story.name}</h2><${Status} status=${(server ?? story).status} />`}
+        ${story && html`<h2>${story.name}</h2><${ServerStatus} server=${server ?? story} />`}
         ${server?.locked && html`<span class="badge warn">locked</span>`}
         <span class="muted" role="status">${server?.[TASK]}</span>
-        <a href="#/servers">← All servers</a>
+        ${server && html`<${Actions} server=${server} verdicts=${verdicts} onSent=${reload} />`}
       </div>
+      <${Problem} error=${server && hostStateOf(server) === "down" && HOST_IS_DOWN} />
       <${Problem} error=${error ?? server?.fault} />
       ${story && !server && html`<section class="panel"><${Story} story=${story} /></section>`}
       ${server && html`
         <${Facts} server=${server} />
         <div class="server-columns">
           <${Tabs} ...${data} current=${TABS.find(({ path }) => path === tab) ?? TABS[0]} />
-          <${Actions} server=${server} verdicts=${verdicts} onSent=${reload} />
+          <${Usage} server=${server} />
         </div>`}
     </div>`;
 }

@@ -6,6 +6,7 @@ import { Server } from "./server.js";
 
 await loadStyle(new URL("view.css", import.meta.url));
 
-export default function Servers({ path: [id, tab] }) {
-  return id ? html`<${Server} key=${id} id=${encodeURIComponent(id)} tab=${tab} />` : html`<${ServerList} />`;
+export default function Servers({ path: [id, tab], query }) {
+  if (!id) return html`<${ServerList} search=${query} />`;
+  return html`<${Server} key=${id} id=${encodeURIComponent(id)} tab=${tab} />`;
 }
