@@ -40,8 +40,10 @@ class ExistingResources:
         self.ids["services"] = self._get("identity", "/v3/services")[0]["id"]
         self.ids["images"] = self._get("image", "/v2/images?status=active")[0]["id"]
         self.ids["os-services"] = self._get("compute", "/os-services?binary=nova-compute")[-1]["id"]
-        for name in ("projects", "users", "roles", "domains"):
+        for name in ("projects", "users", "roles", "domains", "groups", "regions"):
             self._create("identity", f"/v3/{name}", name="spare")
+        endpoint = {"service_id": self.ids["services"], "interface": "admin", "url": "http://127.0.0.1:1"}
+        self._create("identity", "/v3/endpoints", **endpoint)
         network = self._create("network", "/v2.0/networks")
         self._create("network", "/v2.0/subnets", network_id=network, ip_version=4, cidr="127.50.0.0/16")
         self._create("network", "/v2.0/ports", network_id=network)
