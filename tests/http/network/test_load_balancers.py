@@ -7,6 +7,8 @@ import pytest
 from kilonova.core.context import Context
 from kilonova.embedded.network.load_balancer import tables
 from kilonova.embedded.network.load_balancer.app import make_app
+from kilonova.embedded.network.tables import METADATA
+from tests.databases import KINDS
 from tests.support.api_client import ApiClient, call_wsgi
 
 UNKNOWN = "0b6c6a8e-1111-4222-8333-444444444444"
@@ -45,6 +47,14 @@ class Octavia(ApiClient):
 def noun(path):
     name = path.rpartition("/")[2].replace("ies", "ys").removesuffix("s")
     return name.replace("zoneprofile", "zone_profile").replace("availability", "availability_")
+
+
+on_each_database = pytest.mark.parametrize("database", KINDS, indirect=True)
+
+
+@pytest.fixture
+def database(request, shared):
+    return shared.empty(getattr(request, "param", "sqlite"), "network", METADATA)
 
 
 @pytest.fixture
@@ -98,6 +108,7 @@ def test_a_port_of_the_user_gets_the_security_groups_and_outlives_the_load_balan
     assert demo.get(f"/ports/{port['id']}")["port"]["security_groups"] == [group]
 
 
+@on_each_database
 def test_only_a_cascading_delete_removes_the_parts(lb, tree, database):
     lb.make(f"/pools/{tree['pool']}/members", address="10.0.0.9", protocol_port=80)
     lb.make("/healthmonitors", pool_id=tree["pool"], **MONITOR)
@@ -121,6 +132,7 @@ def test_deleting_a_pool_deletes_its_members_and_frees_its_listener(lb, tree):
     assert lb.names("/healthmonitors") == []
 
 
+@on_each_database
 def test_operating_statuses_follow_the_ports_of_the_members(lb, tree, subnet, service):
     bound = {"device_id": UNKNOWN, "device_owner": "compute:nova", "binding__host_id": "h", "project_id": "pdemo"}
     port = service.make("port", network_id=subnet["network_id"], **bound)
@@ -245,7 +257,7 @@ def test_other_projects_see_nothing_and_readers_change_nothing(lb, tree, other, 
 def test_a_quota_limits_the_project(lb, tree, admin):
     body = {"quota": {"pool": 1, "load_balancer": 5}}
     assert lb.status("PUT", "/quotas/pdemo", body) == 403
-    assert Octavia(admin).ok("PUT", "/quotas/pdemo", body)["quota"]["loadbalancer"] == 5
+    assert Octavia(admin, "/v2.0").ok("PUT", "/quotas/pdemo", body)["quota"]["loadbalancer"] == 5
     status, refusal = lb.post("/pools", loadbalancer_id=tree["lb"], **POOL)
     assert (status, refusal["faultstring"]) == (403, "Quota has been met for resources: pool")
     Octavia(admin).ok("DELETE", "/quotas/pdemo")

@@ -5,6 +5,7 @@ Changes take effect in the request. Its response has Octavia's PENDING_CREATE or
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
@@ -26,6 +27,7 @@ from kilonova.http.app import App, HttpService
 from kilonova.http.fields import FALSE_WORDS, TRUE_WORDS, Query, wrap
 
 _ROOT: Final = "/v2/lbaas"
+_SPELLINGS: Final = re.compile(r"/v2(?:\.0)?/(lbaas/|octavia/)?")
 _NEWEST_VERSION: Final = 29
 _QUERY: Final = Query(open=True)
 _PARENTS: Final = {MEMBER: POOL, L7_RULE: L7_POLICY}
@@ -165,12 +167,12 @@ OPS: Final[tuple[Op, ...]] = (
 
 
 def make_app(api: NetworkContext, auth_uri: str = "") -> Callable[..., Iterable[bytes]]:
-    """Return the WSGI application. Like Octavia, it serves each path below `/v2` also below `/v2.0`."""
+    """Return the WSGI application. Like Octavia, it takes `/v2.0` for `/v2`, and paths without `/lbaas`."""
     app = App(HttpService("load-balancer", OPS, api, error_formats.LOAD_BALANCER, auth_uri=auth_uri))
 
     def serve(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        if environ.get("PATH_INFO", "").startswith("/v2.0/"):
-            environ["PATH_INFO"] = "/v2" + environ["PATH_INFO"].removeprefix("/v2.0")
+        if spelling := _SPELLINGS.match(path := environ.get("PATH_INFO", "")):
+            environ["PATH_INFO"] = f"/v2/{spelling[1] or 'lbaas/'}{path[spelling.end() :]}"
         response = app(environ, start_response)
         if api.has_dataplane and environ["REQUEST_METHOD"] != "GET":
             api.changed.set()  # a deleted VIP port may have had a floating IP
