@@ -93,6 +93,7 @@ def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: 
     expect(page.get_by_role("alert")).to_contain_text("test_lab.py cannot be used: it is not valid JSON.")
 
 
+@pytest.mark.full
 def test_another_cloud_is_created_and_deleted(page: Page, cloud: Cloud) -> None:
     follow(page, "Lab")
     panel = page.get_by_role("region", name="More clouds")
