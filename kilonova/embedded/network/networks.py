@@ -240,7 +240,7 @@ SUBNET = Resource(
         Attribute("subnetpool_id", field_types.UUID_OR_NONE, set="create"),
         Attribute("prefixlen", Int(0, 128), set="create", column="", at={}),
         Attribute("use_default_subnetpool", field_types.FLAG, False, set="create", column="", at={}),
-        Attribute("service_types", field_types.List(_SERVICE_TYPE, merge=True), [], set_by=ADMINS,
+        Attribute("service_types", field_types.List(_SERVICE_TYPE, merge=True), (),
                   get=lambda row, req: row["service_types"] or []),
         Attribute("dns_publish_fixed_ip", field_types.FLAG, False),
         Attribute("segment_id", Null, column="", seen_by=ADMINS),

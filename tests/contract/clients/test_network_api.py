@@ -70,17 +70,17 @@ def test_a_network_has_one_segment_or_several(admin):
     assert admin.create("network", segments=[tunnel], provider__network_type="geneve")[0] == 400
 
 
-def test_service_types_reserve_a_subnet_for_device_owners(admin):
-    network = admin.create("network")
-    reserved = admin.create_subnet(network, cidr="198.18.0.0/28", service_types=["compute:x"])
+def test_service_types_reserve_a_subnet_for_device_owners(member):
+    network = member.create("network")
+    reserved = member.create_subnet(network, cidr="198.18.0.0/28", service_types=["compute:x"])
     assert reserved["service_types"] == ["compute:x"]
-    assert admin.create("port", network_id=network["id"])[0] == 409
-    plain = admin.create_subnet(network, cidr="198.18.1.0/28")
+    assert member.create("port", network_id=network["id"])[0] == 409
+    plain = member.create_subnet(network, cidr="198.18.1.0/28")
     for owner, subnet in (("compute:x", reserved), ("compute:y", plain)):
-        port = admin.create("port", network_id=network["id"], device_owner=owner)
+        port = member.create("port", network_id=network["id"], device_owner=owner)
         assert [fixed["subnet_id"] for fixed in port["fixed_ips"]] == [subnet["id"]]
-    assert admin.update("subnet", reserved, service_types=[])["service_types"] == []
-    assert admin.update("subnet", reserved, service_types=["x"])[0] == 400
+    assert member.update("subnet", reserved, service_types=[])["service_types"] == []
+    assert member.update("subnet", reserved, service_types=["x"])[0] == 400
 
 
 def test_an_update_changes_only_the_dhcp_options_that_it_names(member):
