@@ -27,7 +27,7 @@ KEY_TESTS := $(addprefix tests/openstack/test_,encrypted_volumes.py encrypted_tp
 NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_kolla.py tests/openstack/test_cloud_init.py)
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
-FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
+FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow browser-full proofs random-seeds coverage simulate chaos chaos-services attacks growth \
 	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
 	$(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
@@ -88,7 +88,7 @@ first-minute: $(VENV)/.dev  ## Follow the README with the newest and with the ol
 	$(PYTEST) --tier integration tests/suites/installs/test_first_minute.py $(ARGS)
 
 browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
-	$(PYTEST) tests/browser $(ARGS)
+	$(PYTEST) --tier integration tests/browser $(ARGS)
 
 guests: $(VENV)/.dev  ## Test with QEMU guests, as an ordinary user
 	tests/guests/run $(PYTEST) --tier integration -m "not root" tests/guests $(ARGS)
@@ -141,6 +141,9 @@ build/debian-image/disk: tests/openstack/setup/debian-image
 slow: $(VENV)/.dev $(PEERS)/.done  ## Run the tests of the last tier that have no target of their own
 	$(PYTEST) -n 2 --tier full $(OWN_TARGETS) --ignore=$(MATRIX) --ignore=tests/attacks --ignore=tests/faults $(ARGS)
 
+browser-full: $(VENV)/.dev $(PEERS)/.done  ## Test the longer flows of the web UI in Chromium
+	$(PYTEST) --tier full tests/browser $(ARGS)
+
 proofs: $(VENV)/.dev  ## Make every fault at every place of every workflow (one with ARGS="-k resize")
 	$(PYTEST) -n $(WORKERS) --tier full $(MATRIX) $(ARGS)
 
@@ -188,7 +191,7 @@ tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute A
 tempest-guests: $(VENV)/.dev $(SUITES)/.done  ## Run tempest with logins to QEMU guests (ARGS=--resume, or a part of a module's name)
 	tests/guests/run $(VENV)/bin/python -m tests.guests.tempest $(ARGS)
 
-interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some hundred openstack commands, Ansible, novaclient and libcloud
+interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some hundred openstack commands, Ansible, novaclient, libcloud and Octavia's types
 	$(PYTEST) tests/suites/interop $(ARGS)
 
 examples: $(VENV)/.dev $(CLIENT)/.done $(EXAMPLES)/.done $(TOOLS)/.done  ## Run examples/ with OpenTofu, Ansible, gophercloud and openstacksdk
