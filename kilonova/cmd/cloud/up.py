@@ -264,7 +264,8 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
                 process["config_options"] = options
             directory.write("process.json", process)
         lines = build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
-        print(*lines[:-1], *_format_notices(notices, settings.config_files), lines[-1], sep="\n", flush=True)
+        lines[-1:-1] = _format_notices(notices, settings.config_files)
+        print("\n".join(lines) + "\n", end="", flush=True)  # one write, so that `| head -1` does not end the cloud
         become_ready()
         stopped.wait()
     finally:
