@@ -92,13 +92,16 @@ def test_groups_admit_what_their_rules_say(site: NetworkHarness, peer: FakeGuest
         {"tcp": 200, "remote_group_id": site.open["id"]},
         {"tcp": 201, "remote_group_id": site.group()["id"]},
         {"tcp": 300, "remote_ip_prefix": f"{peer.ip}/24"},
+        {"tcp": 302, "remote_address_group_id": site.api.make("address_group", addresses=[peer.ip])["id"]},
+        {"tcp": 303, "remote_address_group_id": site.api.make("address_group")["id"]},
         {"tcp": 301, "remote_ip_prefix": "10.7.0.0/24"},
         {"protocol": "icmp", "port_range_min": 8, "port_range_max": 1},
         {"protocol": "sctp", "port_range_min": 0, "port_range_max": 103},
         {"protocol": "vrrp"},
     )
     guest = site.guest(group=group)
-    assert [port for port in (102, 103, 200, 201, 300, 301) if peer.seen_by(guest, port)] == [102, 200, 300]
+    tried = (102, 103, 200, 201, 300, 301, 302, 303)
+    assert [port for port in tried if peer.seen_by(guest, port)] == [102, 200, 300, 302]
     assert FakeGuest(site.rootless, device_names.format_network_namespace(site.private["id"]), {}).seen_by(
         guest, 22
     )  # as `kilonova ssh`

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import ExitStack
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +17,8 @@ from kilonova.embedded.project_usage import ProjectUsage
 from kilonova.embedded.volumes import tables as volumes
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
+from tests.databases import KINDS
+from tests.deploy.temporary_databases import databases
 from tools.migration import DATABASES
 
 VALUES: Final[dict[type, Any]] = {sa.DateTime: datetime(2026, 1, 1), sa.String: "x"}
@@ -68,8 +72,17 @@ def test_an_upgrade_counts_what_is_there(
     old.dispose()
 
 
-def test_an_upgrade_gives_shared_and_external_networks_their_policies(tmp_path: Path) -> None:
-    old = Database(f"sqlite:///{tmp_path}/old.db")
+@pytest.fixture(params=KINDS)
+def old(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Database]:
+    """An empty database of each kind."""
+    with ExitStack() as stack:
+        on_server = request.param != "sqlite" and stack.enter_context(databases(request.param, ("one",)))
+        database = Database(on_server("one") if on_server else f"sqlite:///{tmp_path}/old.db")
+        stack.callback(database.dispose)
+        yield database
+
+
+def test_an_upgrade_gives_shared_and_external_networks_their_policies(old: Database) -> None:
     migrate.upgrade(old, DATABASES["network"], "0007")
     rows = [row(network.NETWORKS, project_id="p", shared=n & 1 == 1, external=n & 2 == 2) for n in range(4)]
     with old.write() as c:
@@ -79,4 +92,3 @@ def test_an_upgrade_gives_shared_and_external_networks_their_policies(tmp_path: 
         policies = [network.rbac_policies.find(c, {"object_id": one["id"], "target_project": "*"}) for one in rows]
     shared, external = "access_as_shared", "access_as_external"
     assert [{one["action"] for one in found} for found in policies] == [set(), {shared}, {external}, {shared, external}]
-    old.dispose()
