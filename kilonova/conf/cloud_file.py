@@ -79,7 +79,7 @@ class Image(Located, kw_only=True, frozen=True):
 class Subnet(Located, kw_only=True, frozen=True):
     """A subnet. By default, it has DHCP unless its network is external."""
 
-    cidr: str
+    cidr: Annotated[str, _text(r"[0-9a-fA-F.:]+/[0-9]+", "an address range such as 10.1.0.0/24")]
     name: Name | None = None
     id: Uuid | None = None
     gateway_ip: str | None = None

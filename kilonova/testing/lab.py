@@ -87,6 +87,8 @@ class Lab:
 
         options: `hosts`, `seed`, and `cloud_file`, which is a path. Raises LabError for a mistake in that file.
         """
+        for name in options.keys() - {"hosts", "seed", "cloud_file"}:
+            raise LabError(f"A cloud has no option {name!r}. Its options are hosts, seed and cloud_file.")
         if (path := options.pop("cloud_file", None)) is not None:
             try:
                 options["cloud_file"] = {"name": str(path), "text": text_files.read_text(path)}

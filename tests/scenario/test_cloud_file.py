@@ -10,6 +10,9 @@ from pathlib import Path
 import pytest
 
 from kilonova.cmd.main import main
+from kilonova.cmd.support import state_dir
+from kilonova.cmd.support.client_files import to_environment
+from kilonova.cmd.support.credentials import read_entry
 from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
 from kilonova.http.transport import WsgiTransport
@@ -93,7 +96,7 @@ def test_the_example_gives_a_member_its_names_and_a_second_application_changes_n
         ("[az1, az2]", "[az1, az3]", "6: .* cannot move it from the zone az2 to az3"),
         (EXTERNAL, UBUNTU, f"27: the network exists with the id {EXTERNAL}"),
         (UBUNTU, EXTERNAL, f"20: the image exists with the id {UBUNTU}"),
-        ("192.168.10.0/24", "192.168.10.0/25", "33: .* overlaps"),
+        ("192.168.10.0/24", "192.168.11.0/24", "33: the subnet exists with the cidr 192.168.10.0/24"),
     ):
         with pytest.raises(CloudFileInvalid, match=said), started(tmp_path, EXAMPLE.replace(old, new)):
             pass
@@ -103,6 +106,7 @@ def test_the_example_gives_a_member_its_names_and_a_second_application_changes_n
 def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_again(tmp_path):
     text = """
         hosts: [{name: one}]
+        projects: [{name: shop}]
         flavors: [{name: m1.nano, vcpus: 3, ram: 64, disk: 1}, {name: first, id: 1, vcpus: 1, ram: 64, disk: 1}]
         images: [{name: blank-x86_64-disk, min_ram: 32}, {name: plain, disk_format: raw}]
         networks: [{name: lan, gateway: public, subnets: [{cidr: 10.7.0.0/24}]}]
@@ -125,9 +129,13 @@ def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_aga
         admin = login(transport, "admin", "admin")
         assert "first" not in names(admin)[0]
         restore(admin, "before")
-        assert "lan" not in names(admin)[2]
+        assert "lan" not in names(login(transport, "demo", "shop"))[2]
         reset(admin)
-        assert names(login(transport, "admin", "admin")) == declared
+        admin = login(transport, "admin", "admin")
+        assert names(admin) == declared
+        networks = admin.get("/networks?fields=id&sort_key=name", service=NETWORK)
+        reset(admin)
+        assert admin.get("/networks?fields=id&sort_key=name", service=NETWORK) == networks
 
 
 @pytest.fixture(scope="module")
@@ -171,7 +179,7 @@ def test_a_member_writes_a_file_that_gives_the_same_names_and_has_no_secret(list
     listening.transport.send("PUT", url, headers | {"Content-Type": "application/octet-stream"}, b"data")
     after = listening.admin.get("/requests?limit=1", service="/scheduler")["requests"][0]["number"]
     path = tmp_path / "cloud.yaml"
-    assert [command(listening, "cloud-file", "--os-cloud", "kilonova", "-o", path) for _ in range(2)] == [0, 1]
+    assert [command(listening, "cloud-file", "-o", path) for _ in range(2)] == [0, 1]
     assert "file exists" in capsys.readouterr().err
     sent = listening.admin.get(f"/requests?after={after}", service="/scheduler")["requests"]
     assert {one["path"] for one in sent if one["method"] != "GET"} == {"/identity/v3/auth/tokens"}
@@ -180,6 +188,14 @@ def test_a_member_writes_a_file_that_gives_the_same_names_and_has_no_secret(list
         assert names(copy.demo) == names(listening.demo)
         assert copy.demo.get(f"/images/{image['id']}", service=IMAGE)["status"] == "active"
         assert len(copy.demo.get("/routers", service=NETWORK)["routers"]) == 1
+
+
+def test_the_variables_of_kilonova_env_select_the_member(listening, monkeypatch, capsys):
+    monkeypatch.setenv(state_dir.VARIABLE, str(listening.directory))
+    for name, value in to_environment(read_entry(listening.directory, "kilonova")).items():
+        monkeypatch.setenv(name, value)
+    assert main(["cloud-file"]) == 0
+    assert cloud_file.parse("f", capsys.readouterr().out).project == "demo"
 
 
 def test_no_file_is_written_for_credentials_without_a_project(listening, capsys):

@@ -6,15 +6,16 @@ It sends only GET requests, apart from the login.
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from pathlib import Path
 
-from kilonova.cmd.support import api_clients
+from kilonova.cmd.support import api_clients, credentials
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova cloud-file` to its argument parser."""
-    api_clients.add_cloud_options(parser)
+    api_clients.add_cloud_options(parser, "the OS_* variables; else the user demo of the cloud in the state directory")
     parser.add_argument("-o", "--output", type=Path, metavar="FILE", help="write a new file instead of printing")
 
 
@@ -22,7 +23,11 @@ def run(arguments: argparse.Namespace) -> int:
     """Read the selected cloud, and write its cloud file. What could not be read is reported on standard error."""
     from kilonova.operate import cloud_export
 
-    login = api_clients.select_login(arguments)
+    # Other commands prefer the administrator of a local cloud. This one reads what the user's own code would see.
+    if arguments.state_dir is None and not arguments.os_cloud and os.environ.keys() & {"OS_AUTH_URL", "OS_CLOUD"}:
+        login = credentials.from_client_config(None)
+    else:
+        login = api_clients.select_login(arguments, credentials.DEMO)
     text, warnings = cloud_export.export(login.session, arguments.region or login.region, login.interfaces[0])
     for warning in warnings:
         print(f"Warning: {warning}", file=sys.stderr)

@@ -24,6 +24,10 @@ if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
     from kilonova.cmd.support.credentials import Login
 
+_DEFAULT_CLOUD = (
+    "the administrator of the cloud in --state-dir or of `kilonova env`; else the OS_* variables; "
+    "else the default state directory"
+)
 _TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of QEMU guests
 
 
@@ -53,16 +57,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     table_output.add_format_option(parser)
 
 
-def add_cloud_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options that select the cloud."""
+def add_cloud_options(parser: argparse.ArgumentParser, default: str = _DEFAULT_CLOUD) -> None:
+    """Add the options that select the cloud. default: describes the cloud that is used without them."""
     state_dir.configure(parser)
     add = parser.add_argument
-    add(
-        "--os-cloud",
-        metavar="NAME",
-        help="an entry of clouds.yaml (default: the administrator of the cloud in --state-dir or of `kilonova env`; "
-        "else the OS_* variables; else the default state directory)",
-    )
+    add("--os-cloud", metavar="NAME", help=f"an entry of clouds.yaml (default: {default})")
     add("--region", help="region of the endpoint (default: that of the credentials)")
 
 
@@ -222,10 +221,10 @@ def _build_scheduler_lookup(tokens: Any, region: str | None, interfaces: tuple[s
     return find
 
 
-def select_login(arguments: argparse.Namespace) -> Login:
+def select_login(arguments: argparse.Namespace, default: str = credentials.ADMIN) -> Login:
     """Return the credentials that the command line and the environment select.
 
-    Raises the errors of `credentials`.
+    default: the entry to use in a state directory. Raises the errors of `credentials`.
     """
     in_variables = os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")
     elsewhere = arguments.os_cloud or (in_variables and not credentials.is_selected_by_env(os.environ))
@@ -235,4 +234,4 @@ def select_login(arguments: argparse.Namespace) -> Login:
     if arguments.state_dir is None and not file.exists():
         raise credentials.CredentialsMissing
     state_dir.require_running(file.parent)
-    return credentials.from_state_dir(file.parent, arguments.os_cloud)
+    return credentials.from_state_dir(file.parent, arguments.os_cloud or default)

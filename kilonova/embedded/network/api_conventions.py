@@ -217,6 +217,8 @@ def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
             where |= resource.rows.parse_filters({attribute.stored: values})
         elif name not in _LIST_PARAMETERS:
             raise errors.HTTPBadRequest(f"['{name}'] is invalid attribute for filtering")
+    if lists.get_query_value(req, "page_reverse", "false").lower() not in ("false", "0"):
+        raise errors.HTTPBadRequest("page_reverse is not supported: reverse sort_dir instead.")
     size = lists.parse_query_int(req, "limit", errors.HTTPBadRequest)
     return Search(
         match_columns(where) & conditions,

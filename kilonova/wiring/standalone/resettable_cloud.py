@@ -92,6 +92,7 @@ class ReplaceableCloud:
         self._stopped = False
         self._unfinished: _Replacement | None = None
         self.current: Assembly
+        self._content_seed: seeded_random.Seed | None = None  # gives initial resources the same ids after a reset
         self._applier: Applier | None = None
         self._assemble(checked)
 
@@ -99,7 +100,8 @@ class ReplaceableCloud:
         """Start the cloud's components, and apply its cloud file if that is due. Raises CloudFileInvalid."""
         with seeded_random.use(self._seed.derive_source("start") if self._seed else None):
             self.current.cloud.start()
-            if self._applier is not None:
+        if self._applier is not None:
+            with seeded_random.use(self._content_seed.derive_source("cloud file") if self._content_seed else None):
                 self._applier.apply()
         self._applier, self._settings = None, replace(self._settings, apply_cloud_file=False)
 
@@ -265,7 +267,7 @@ class ReplaceableCloud:
         checked()
         starts = self._files.read_start_history()
         self._seed = None if settings.seed is None else seeded_random.Seed(f"{settings.seed} {starts.count}")
-        content_seed = self._seed or (None if starts.count else seeded_random.Seed(starts.origin))
+        self._content_seed = content_seed = self._seed or (None if starts.count else seeded_random.Seed(starts.origin))
         if content_seed is not None:
             self._files.record_start(starts)
         try:
@@ -291,7 +293,7 @@ class ReplaceableCloud:
 
         applier = Applier(self._settings.cloud_file, assembly, self._settings)
         if self._unfinished is not None and self._unfinished.snapshot is not None:
-            applier.mark_applied()  # a snapshot from before the file stays as it was saved
+            applier.adopt()
         if applier.was_applied() and not self._settings.apply_cloud_file:
             return None
         applier.check()

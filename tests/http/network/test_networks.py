@@ -148,6 +148,7 @@ def test_lists_filter_choose_fields_sort_and_page(demo: Any) -> None:
     assert [row["name"] for row in first["networks"]] == ["a", "b"]
     rest = first["networks_links"][0]["href"].split("/v2.0")[1]
     assert [row["name"] for row in demo.get(rest)["networks"]] == ["c", "private"]
+    assert demo.status("GET", "/networks?page_reverse=True") == 400
     for wrong in ("bogus=1", "shared=maybe", "limit=x", "marker=nope", "sort_key=bogus", "sort_key=name&sort_dir=up"):
         assert demo.call("GET", f"/networks?{wrong}")[0] == 400
 

@@ -35,6 +35,7 @@ FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  disk: 1\n"
         ("hosts:\n- name: a:b", "f:2: name must be a host name"),
         ("zones: [a]\nhosts:\n- {name: h, zone: b}", "f:3: the zone b is not among the zones a"),
         ("networks:\n- name: a\n  subnets:\n  - cidr: 10.0.0.1/24", "f:4: cidr must be an address range"),
+        ("networks:\n- name: a\n  subnets:\n  - cidr: 10.0.0.0", "f:4: cidr must be an address range"),
         ("networks:\n- name: a\n  gateway: public", "f:3: only a network that has subnets"),
         ("projects:\n- name: a\n  quotas: {compute: {cores: -2}}", "f:3: compute.cores must be a whole number from -1"),
         ("networks: &a [{<<: *a}]", "f"),

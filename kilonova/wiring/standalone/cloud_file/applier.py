@@ -31,8 +31,13 @@ class Applier:
         with self._embedded.network.database.read() as c:
             return milestones.any(c, {"name": _APPLIED})
 
-    def mark_applied(self) -> None:
-        """Record that later starts must leave the cloud's resources as they are."""
+    def adopt(self) -> None:
+        """Leave a restored snapshot from before the file as it is, except that demo's credentials need the projects."""
+        if not self.was_applied():
+            projects.apply_projects(self._api, self._file)
+            self._mark_applied()
+
+    def _mark_applied(self) -> None:
         if not self.was_applied():
             with self._embedded.network.database.write() as c:
                 milestones.insert(c, {"name": _APPLIED})
@@ -56,4 +61,4 @@ class Applier:
         storage.apply_volume_types(api, file)
         networks.apply(self._embedded.network, file, ids)
         projects.apply_quotas(api, file, ids)
-        self.mark_applied()
+        self._mark_applied()

@@ -82,15 +82,19 @@ class _Writer:
     def _ensure_subnet(self, network: Network, parent: Row, subnet: Subnet) -> Row:
         cidr = ipaddress.ip_network(subnet.cidr)
         fixed = {"network_id": parent["id"], "cidr": str(cidr)}
+        name = subnet.name or f"{network.name[:248]}-subnet"
+        ranges = {str(ipaddress.ip_network(one.cidr)) for one in network.subnets}
+        named = tables.subnets.find(self.c, {"network_id": parent["id"], "name": name})
         found = tables.subnets.find(self.c, {"id": subnet.id}) if subnet.id else []
+        found = found or tables.subnets.find(self.c, fixed) or [row for row in named if row["cidr"] not in ranges]
         wanted = {
-            "name": subnet.name or f"{network.name[:248]}-subnet",
+            "name": name,
             "dns_nameservers": list(subnet.dns_nameservers),
             "enable_dhcp": not network.external if subnet.enable_dhcp is None else subnet.enable_dhcp,
             **({"gateway_ip": subnet.gateway_ip} if subnet.gateway_ip else {}),
         }
         first = fixed | {"project_id": parent["project_id"], "ip_version": cidr.version}
-        return self._ensure(SUBNET, subnet, found or tables.subnets.find(self.c, fixed), wanted, first, fixed)
+        return self._ensure(SUBNET, subnet, found, wanted, first, fixed)
 
     def _ensure(self, resource: Resource, entry: Any, found: list[Row], wanted: Row, first: Row, fixed: Row) -> Row:
         """Create a resource with the attributes `wanted` and `first`, or update the one that was found to `wanted`.
