@@ -116,5 +116,6 @@ def test_each_migration_that_fills_a_table_has_a_correction():
         "placement/store/migrations 0003",  # project_usages
         "embedded/network/migrations 0004",  # quota_usages; the only process of the service corrects it at its start
         "embedded/volumes/migrations 0004",  # the same
+        "embedded/identity/migrations 0003",  # default endpoints; an older release adds no endpoint afterwards
         "embedded/network/migrations 0009",  # rbac_policies; the service has one process, so no older one writes
     }

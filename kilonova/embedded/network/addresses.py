@@ -127,6 +127,8 @@ def choose(
         if reused is not None:
             free.remove(reused)
         chosen.append(reused or _choose_free_ip(c, network_id, [subnet], mac))
+    if len({fixed["ip_address"] for fixed in chosen}) < len(chosen):  # a subnet has fewer free ones than requested
+        raise errors.IpAddressGenerationFailure(network=network_id)
     return chosen
 
 

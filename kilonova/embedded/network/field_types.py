@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -39,6 +40,7 @@ class List:
     merge: drop duplicates instead of rejecting them.
     full: Neutron's specific error for more than `max` entries, if it has one.
     null: preserve null.
+    repeatable: tells the entries that may occur more than once.
     """
 
     item: Type
@@ -46,6 +48,7 @@ class List:
     merge: bool = False
     full: type[Invalid] | None = None
     null: bool = False
+    repeatable: Callable[[Any], bool] = lambda entry: False
 
     def schema(self, version: Version | None) -> Schema:
         schema = fields.Arr(self.item, max=None if self.full else self.max).schema(version)
@@ -64,7 +67,7 @@ class List:
         entries = [convert(entry) if convert else entry for entry in value or ()]
         if self.merge:
             return list(dict.fromkeys(entries))
-        if any(entry in entries[:index] for index, entry in enumerate(entries)):
+        if any(entry in entries[:index] and not self.repeatable(entry) for index, entry in enumerate(entries)):
             raise ValueError("there are duplicate entries")
         return entries
 
@@ -110,3 +113,8 @@ ADDRESS_OR_PREFIX = Converted(
 MAC = Converted(Str(format="mac"), lambda value: value.lower().replace("-", ":"))
 ROUTE = Obj(Field("destination", CIDR, required=True), Field("nexthop", ADDRESS, required=True))
 FIXED_IP = Obj(Field("subnet_id", UUID), Field("ip_address", ADDRESS))
+
+
+def names_only_a_subnet(fixed_ip: dict[str, str]) -> bool:
+    """Return whether a requested fixed IP leaves the address open. A request may repeat it, to get several."""
+    return "ip_address" not in fixed_ip

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache
+from operator import itemgetter
 from typing import Any
 
 import sqlalchemy as sa
@@ -412,7 +413,8 @@ PORT = Resource(
         Attribute("admin_state_up", field_types.FLAG, True),
         Attribute("status", default="DOWN"),
         Attribute("mac_address", field_types.MAC),
-        Attribute("fixed_ips", field_types.List(_FIXED, 50, null=True)),
+        Attribute("fixed_ips", field_types.List(_FIXED, 50, null=True, repeatable=field_types.names_only_a_subnet),
+                  get=lambda row, req: sorted(row["fixed_ips"], key=itemgetter("ip_address", "subnet_id"))),
         Attribute("device_id", field_types.TEXT, ""),
         Attribute("device_owner", field_types.TEXT, ""),
         Attribute("security_groups", field_types.List(field_types.UUID, merge=True, null=True)),

@@ -20,7 +20,7 @@ from kilonova.embedded.network.api_conventions import (
     store_revision,
 )
 from kilonova.embedded.network.availability_zones import ZONE_ATTRIBUTES, ZONED_CONVENTIONS
-from kilonova.embedded.network.field_types import FIXED_IP, FLAG, ROUTE, UUID, UUID_OR_NONE, List
+from kilonova.embedded.network.field_types import FIXED_IP, FLAG, ROUTE, UUID, UUID_OR_NONE, List, names_only_a_subnet
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.ports import PORT, ROUTER_GATEWAY, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import floating_ips, ports, routers, subnets
@@ -276,7 +276,7 @@ _NO_GATEWAY = Enum(None, {}, [], "", 0, False)  # Neutron takes every empty valu
 _GATEWAY = Obj(
     Field("network_id", UUID, required=True),
     Field("enable_snat", FLAG),
-    Field("external_fixed_ips", List(FIXED_IP, 20)),
+    Field("external_fixed_ips", List(FIXED_IP, 20, repeatable=names_only_a_subnet)),
     Field("qos_policy_id", UUID_OR_NONE),
 )
 ROUTER = Resource(

@@ -70,6 +70,20 @@ def test_a_network_has_one_segment_or_several(admin):
     assert admin.create("network", segments=[tunnel], provider__network_type="geneve")[0] == 400
 
 
+def test_a_port_can_name_a_subnet_twice_and_shows_its_addresses_sorted(member):
+    network = member.create("network")
+    subnet = {"subnet_id": member.create_subnet(network, cidr="198.18.0.0/28")["id"]}
+    port = member.create("port", network_id=network["id"], fixed_ips=[subnet, subnet])
+    assert len({fixed["ip_address"] for fixed in port["fixed_ips"]}) == 2
+    member.delete("port", port)
+    addresses = [subnet | {"ip_address": f"198.18.0.{last}"} for last in (9, 8)]
+    port = member.create("port", network_id=network["id"], fixed_ips=addresses)
+    assert member.show("port", port)["fixed_ips"] == addresses[::-1]
+    assert (
+        member.create("port", network_id=network["id"], fixed_ips=[subnet | {"ip_address": "198.18.0.7"}] * 2)[0] == 400
+    )
+
+
 def test_service_types_reserve_a_subnet_for_device_owners(member):
     network = member.create("network")
     reserved = member.create_subnet(network, cidr="198.18.0.0/28", service_types=["compute:x"])

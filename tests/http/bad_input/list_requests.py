@@ -13,6 +13,7 @@ from tests.http.compute.cloud import BASE, ComputeClient
 LISTS = {
     "compute": "/servers", "placement": "/resource_providers", "identity": "/v3/projects", "image": "/v2/images",
     "network": "/v2.0/networks", "volume": "/v3/volumes", "scheduler": "/decisions",
+    "load-balancer": "/v2/lbaas/loadbalancers",
 }  # fmt: skip
 """A path of each service that lists with GET."""
 by_service = pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)

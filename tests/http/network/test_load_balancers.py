@@ -261,6 +261,7 @@ def test_a_quota_limits_the_project(lb, tree, admin):
     status, refusal = lb.post("/pools", loadbalancer_id=tree["lb"], **POOL)
     assert (status, refusal["faultstring"]) == (403, "Quota has been met for resources: pool")
     Octavia(admin).ok("DELETE", "/quotas/pdemo")
+    assert lb.get("/quotas/pdemo")["quota"]["pool"] == 1000
     lb.make("/pools", loadbalancer_id=tree["lb"], **POOL)
 
 

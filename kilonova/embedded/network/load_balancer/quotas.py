@@ -1,10 +1,11 @@
-"""Quotas of the load balancer service. As in Octavia, nothing is limited by default."""
+"""Quotas of the load balancer service. Unlike Octavia's, the defaults are finite, to bound what a member stores."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from kilonova.embedded.database_access import Row, Rows, transact
+from kilonova.embedded.list_queries import count, match_columns
 from kilonova.embedded.network.api_conventions import Op, Request
 from kilonova.embedded.network.load_balancer import errors, tables
 from kilonova.embedded.resource.definition import get_caller
@@ -23,14 +24,14 @@ _LIMITED: Final = {
 }
 _ALIASES: Final = {"load_balancer": "loadbalancer", "health_monitor": "healthmonitor"}
 """Older names, which requests may use and responses repeat."""
-_DEFAULTS: Final = dict.fromkeys(_LIMITED.values(), UNLIMITED)
+_DEFAULTS: Final = dict.fromkeys(_LIMITED.values(), 1000) | {"member": 10_000}
 
 
 def claim(c: Connection, rows: Rows, project: str) -> None:
-    """Lock the project's quota, and raise QuotaMet if it does not allow one more row in the table."""
+    """Lock the project's own quota if it has one, and raise QuotaMet if it does not allow one more row in the table."""
     quota = tables.quotas.get(c, project, lock=True)
-    limit = quota["limits"].get(_LIMITED[rows], UNLIMITED) if quota else UNLIMITED
-    if limit != UNLIMITED and len(rows.find(c, {"project_id": project})) >= limit:
+    limit = (_DEFAULTS | (quota["limits"] if quota else {}))[_LIMITED[rows]]
+    if limit != UNLIMITED and count(c, rows.table, match_columns({"project_id": project})) >= limit:
         raise errors.QuotaMet(resource=_LIMITED[rows])
 
 
