@@ -17,8 +17,10 @@ PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --du
 OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
-OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
+OPENSTACK_PARTS := openstack-contract openstack-resources openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
 	openstack-keys openstack-ceph openstack-cloud-init openstack-kolla
+# The contract tests of what only users ask of the services
+RESOURCE_TESTS := $(addprefix tests/contract/clients/test_,identity_resources.py image_actions.py network_api.py volume_types.py)
 # The tests that need Manila, Cyborg or Barbican
 SHARE_TESTS := tests/contract/clients/test_shares.py tests/openstack/test_shares.py
 ACCELERATOR_TESTS := tests/contract/clients/test_accelerators.py tests/openstack/test_accelerators.py
@@ -100,7 +102,10 @@ chaos-fixed: $(VENV)/.dev  ## Kill processes while users work, with fixed seeds
 # The parts of test-openstack. Each starts and stops the cloud, unless it runs already.
 
 openstack-contract: $(VENV)/.volumes  ## Run the contract tests of Kilonova's clients against the real services
-	$(CLOUD) run $(PYTEST) tests/contract/clients $(NO_OPTIONAL_SERVICES) $(ARGS)
+	$(CLOUD) run $(PYTEST) tests/contract/clients $(NO_OPTIONAL_SERVICES) $(addprefix --ignore=,$(RESOURCE_TESTS)) $(ARGS)
+
+openstack-resources: $(VENV)/.volumes  ## Run the contract tests of what Terraform and Ansible ask against the real services
+	$(CLOUD) run $(PYTEST) $(RESOURCE_TESTS) $(ARGS)
 
 openstack-guest: $(VENV)/.volumes  ## Boot one guest with a new volume and user data, and delete it
 	$(CLOUD) run $(PYTEST) tests/openstack/test_one_guest.py $(ARGS)
