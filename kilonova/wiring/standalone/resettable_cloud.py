@@ -101,7 +101,7 @@ class ReplaceableCloud:
         with seeded_random.use(self._seed.derive_source("start") if self._seed else None):
             self.current.cloud.start()
         if self._applier is not None:
-            with seeded_random.use(self._content_seed.derive_source("cloud file") if self._content_seed else None):
+            with seeded_random.use(self._content_seed.derive_source("start", "file") if self._content_seed else None):
                 self._applier.apply()
         self._applier, self._settings = None, replace(self._settings, apply_cloud_file=False)
 
