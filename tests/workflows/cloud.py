@@ -11,6 +11,7 @@ import shutil
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
@@ -439,6 +440,11 @@ class _CloudFaultyDatabase(FaultyDatabase):
 @cache
 def template() -> Path:
     """Return a folder with the databases of a cloud whose hosts are all registered; built once per process."""
+    return copy_context().run(_build_template)
+
+
+def _build_template() -> Path:
+    ids.seed(10**9)  # no test has this seed, so none draws the ids of the template's resources again
     folder = create_fast_temp_folder() / "template"
     folder.mkdir()
     files = {name: Database(f"sqlite:///{folder}/{name}.db") for name in DATABASES}
