@@ -109,7 +109,7 @@ def test_the_report_of_a_failed_test_has_refusals_faults_and_stories(tmp_path: P
     assert "400 POST /compute/v2.1/servers: Invalid input" in refused
     assert "GET /servers" in faults
     assert "Server too-large" in stories
-    assert "No valid host" in stories
+    assert "No host was found: it needs 999 VCPUs" in stories
     assert "wrong.yaml:3: the key 'vcpu' is unknown: did you mean vcpus?" in report
 
 
