@@ -10,10 +10,12 @@ EXAMPLES := .venv-examples
 TOOLS := .venv-tools
 ARGS ?=
 SEEDS ?= 1000
+# How many of the slowest tests pytest lists. 0 lists all.
+DURATIONS ?= 5
 # Targets with database servers always use two workers: a third needs more connections than PostgreSQL allows by default.
 WORKERS ?= auto
 HASH_SEED := 0
-PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --durations=5
+PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --durations=$(DURATIONS)
 OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
