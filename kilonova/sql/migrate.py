@@ -12,6 +12,7 @@ from __future__ import annotations
 import fnmatch
 import importlib.util
 import os
+import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -119,7 +120,10 @@ def build_template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Conn
         with engine.connect() as connection:
             _create(connection, metadata, list_revisions(scripts)[-1], seed)
             connection.commit()
-            content = bytearray(connection.connection.serialize())
+            try:
+                content = bytearray(connection.connection.serialize())
+            except sqlite3.OperationalError as error:  # Python's message omits the cause: no memory for the copy
+                raise MemoryError from error
     finally:
         engine.dispose()
     content[_JOURNAL_MODE] = _WAL

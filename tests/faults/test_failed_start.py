@@ -194,7 +194,8 @@ def test_a_port_that_is_taken_is_said(clouds: Path) -> None:
 
 @pytest.mark.skipif(not shutil.which("prlimit"), reason="there is no prlimit")
 @pytest.mark.parametrize(
-    ("limit", "said"), [("--nofile=64", "ulimit -n"), ("--as=250000000", "out of memory or threads")]
+    ("limit", "said"), [("--nofile=64", "ulimit -n"), ("--as=320000000", "out of memory or threads")]
 )
 def test_too_few_files_and_too_little_memory_are_said(tmp_path: Path, limit: str, said: str) -> None:
+    """Below about 250 MB Python itself cannot handle the error, and from about 370 MB the cloud may start."""
     one_sentence(start(tmp_path, before=("prlimit", limit)), said)

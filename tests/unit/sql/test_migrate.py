@@ -176,3 +176,22 @@ def test_a_database_that_another_process_prepares_is_waited_for_and_then_named(
         with pytest.raises(migrate.DatabaseBusy, match="Another process has been changing the tables of "):
             migrate.create_missing(database, tables(colour=False))
         other.execute(sa.text("SELECT RELEASE_LOCK(:name)"), name)
+
+
+WITHOUT_MEMORY = """
+from sqlalchemy import text
+from kilonova.sql import migrate, types
+
+def seed(connection):
+    for statement in ("CREATE TABLE big AS SELECT zeroblob(9000000)", "PRAGMA hard_heap_limit = 15000000"):
+        connection.execute(text(statement))
+    print("filled")
+
+migrate.build_template(types.new_metadata(), "kilonova.embedded.network.migrations", seed)
+"""
+
+
+def test_a_template_that_does_not_fit_into_memory_raises_memory_error():
+    command = [sys.executable, "-c", WITHOUT_MEMORY]  # SQLite's limit cannot be raised again
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert (done.stdout, done.stderr.splitlines()[-1]) == ("filled\n", "MemoryError"), done.stderr
