@@ -224,3 +224,29 @@ def test_up_refuses_a_mistake_before_it_erases_anything_and_remembers_a_good_fil
         token, endpoints = log_in(cloud.cloud("kilonova"))
         assert cloud.cloud("kilonova")["auth"]["project_name"] == "shop"
         assert len(call(f"{endpoints['network']}/v2.0/networks", token=token)[1]["networks"]) == 2
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("text", "config", "said"),
+    [
+        (
+            "zones: [a]\nhosts: [name: one]",
+            "[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver\n[libvirt]\nconnection_uri = test:///default",
+            "cloud.yaml:2: hosts cannot be declared with compute_driver = libvirt.LibvirtDriver",
+        ),
+        ("zones: [a]", "[simulated]\nnamed_hosts = one", "a.conf:2: [simulated] named_hosts is for an agent"),
+    ],
+    ids=["driver", "option"],
+)
+def test_up_refuses_hosts_that_it_would_not_create_before_it_erases_anything(tmp_path, text, config, said):
+    file, conf = tmp_path / "cloud.yaml", tmp_path / "a.conf"
+    file.write_text(text)
+    conf.write_text(config)
+    with closing(Command(tmp_path / "state")) as cloud:
+        assert cloud.up()
+        assert cloud.stop() == 0
+        secrets = (cloud.state_dir / "secrets.json").read_text()
+        assert (cloud.up("--fresh", "--cloud-file", str(file), "--config-file", str(conf)), cloud.ended()) == ([], 1)
+        assert said in cloud.said()
+        assert (cloud.state_dir / "secrets.json").read_text() == secrets

@@ -131,7 +131,10 @@ def _load_conf(settings: AllInOneSettings) -> Any:
     conf = load(settings.config_files, _build_overrides(settings), warn=False)
     if conf.http.cert_file and not settings.certificate:
         raise ConfigError("[http] cert_file is for services that run alone: name the certificate with --tls-cert.")
-    if conf.simulated.named_hosts and not (settings.cloud_file and settings.cloud_file.hosts):
+    if (file := settings.cloud_file) and file.hosts:
+        if (driver := conf.compute_driver or "simulated") != "simulated":
+            raise file.fail(file.declared, f"hosts cannot be declared with compute_driver = {driver}", "hosts")
+    elif conf.simulated.named_hosts:
         raise ConfigError("[simulated] named_hosts is for an agent that runs alone: declare hosts with --cloud-file.")
     for key, value in (_DEFAULTS | build_console_url_options(settings.base_url)).items():
         group, _, name = key.rpartition(".")

@@ -48,8 +48,6 @@ def _list_services(api: Api) -> dict[str, Any]:
 
 def check_hosts(api: Api, file: CloudFile, hosts: list[str]) -> None:
     """Raise CloudFileInvalid if the file would remove a host that has servers, or move it to another zone."""
-    if file.hosts and file.hosts.keys() != set(hosts):
-        raise file.fail(file.declared, "only the hosts of the simulated driver can be declared", "hosts")
     zones = file.assign_zones(hosts)
     for host, service in _list_services(api).items():
         removed, moved = file.hosts and host not in file.hosts, zones.get(host, service["zone"]) != service["zone"]
