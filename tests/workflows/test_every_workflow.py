@@ -100,6 +100,6 @@ def test_every_do_and_undo_twice(walk, scenario, most):
     assert fault_injection.repeat(walk, scenario, most) >= 1
 
 
-@cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, sampled=[BY_NAME[name] for name in ("create", "delete", "resize", "os-migrateLive", "attach-volume")])
 def test_with_a_transport_fault(walk, scenario, most):
     assert transport_faults.inject_transport_faults(walk, scenario, everywhere=most is None) > 0
