@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.browser import troubled_cloud
 from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud, running
 from tests.browser.controls import button, follow, submit_dialog, switch_project
+from tests.browser.tabs import open_tab, sign_in, signed_in
 from tests.browser.troubled_cloud import DOWN, DRAINED, MARKUP
 
 Screenshot = Callable[[Page, str], None]
@@ -140,3 +142,17 @@ def test_a_server_on_a_dead_host_is_evacuated_from_its_page(page: Page, cloud: C
     screenshot(page, "page-server")
     actions.last.click()
     assert_accessible(page)
+
+
+def test_a_user_sees_a_dead_host_if_the_policy_allows_it(browser: Browser, tmp_path: Path) -> None:
+    (policy := tmp_path / "policy.yaml").write_text('"os_compute_api:servers:show:host_status:unknown-only": "@"\n')
+    with running(tmp_path, 1, f"{troubled_cloud.CONFIGURATION}[oslo_policy]\npolicy_file = {policy}\n") as cloud:
+        cloud.create_server("web")
+        with open_tab(browser, cloud.url) as page:
+            sign_in(page, "demo", cloud.password("demo"))
+            follow(signed_in(page), "Servers")
+            expect(page.locator("td .badge")).to_have_text("ACTIVE")
+            cloud.call("POST", "lab/faults", {"fault": {"kind": "agent-silent", "host": "sim-0001"}})
+            expect(page.locator("td .badge")).to_have_text("host down")
+            follow(page, "web")
+            expect(page.locator("h2 + .badge")).to_have_text("host down")

@@ -152,11 +152,14 @@ class Guest:
     @property
     def floating_ip(self) -> str:
         """Is created at its first use."""
-        if not self._floating_ip:
-            public = running_cloud.network(self.cloud.demo, "public")
-            made = self.cloud.add("floatingip", floating_network_id=public, port_id=self.port["id"])
-            shown = self.cloud.demo.get(f"/floatingips/{made}", service=NETWORK)["floatingip"]
-            self._floating_ip = shown["floating_ip_address"]
+        return self._floating_ip or self.add_floating_ip("public")
+
+    def add_floating_ip(self, network: str) -> str:
+        """Create the floating IP for logins in the external network of this name, and return its address."""
+        external = running_cloud.network(self.cloud.demo, network)
+        made = self.cloud.add("floatingip", floating_network_id=external, port_id=self.port["id"])
+        shown = self.cloud.demo.get(f"/floatingips/{made}", service=NETWORK)["floatingip"]
+        self._floating_ip = shown["floating_ip_address"]
         return self._floating_ip
 
     def becomes(self, status: str) -> Guest:

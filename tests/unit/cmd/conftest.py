@@ -82,12 +82,12 @@ def foreground(environment: dict[str, str]) -> Iterator[Callable[..., subprocess
     """Start the command and leave it running; it is killed afterwards when it still runs."""
     started: list[subprocess.Popen[Any]] = []
 
-    def start(*arguments: str) -> subprocess.Popen[str]:
+    def start(*arguments: str, stdout: Any = subprocess.PIPE) -> subprocess.Popen[str]:
         started.append(
             subprocess.Popen(
                 [sys.executable, "-c", _PROGRAM, *arguments],
                 env=environment,
-                stdout=subprocess.PIPE,
+                stdout=stdout,
                 stderr=subprocess.PIPE,
                 text=True,
                 preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),  # the tests may run under nohup

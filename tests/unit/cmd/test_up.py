@@ -91,6 +91,15 @@ def test_a_signal_stops_it_cleanly(foreground: Start, tmp_path: Path, number: in
     assert not (tmp_path / "data/kilonova/process.json").exists()
 
 
+def test_the_banner_is_one_write_so_that_head_cannot_end_the_cloud(foreground, environment):
+    environment["PYTHONUNBUFFERED"] = "1"
+    reader, writer = socket.socketpair(type=socket.SOCK_SEQPACKET)  # each write is one message
+    with reader, writer:
+        foreground("up", "--port", "0", stdout=writer)
+        writer.close()
+        assert re.fullmatch(r"(.*\n){3,}ready.*\n", reader.recv(2**16).decode())
+
+
 def test_a_taken_port_is_refused_before_anything_is_made(kilonova: Run, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]

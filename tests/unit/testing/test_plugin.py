@@ -71,6 +71,10 @@ def test_fails(cloud, kilonova_lab):
 @pytest.mark.kilonova(cloud_file="wrong.yaml")
 def test_mistake(cloud):
     pass
+
+@pytest.mark.kilonova(host=2)
+def test_unknown_option(cloud):
+    pass
 """
 _UNUSED = """
 import sys
@@ -111,6 +115,7 @@ def test_the_report_of_a_failed_test_has_refusals_faults_and_stories(tmp_path: P
     assert "Server too-large" in stories
     assert "No host was found: it needs 999 VCPUs" in stories
     assert "wrong.yaml:3: the key 'vcpu' is unknown: did you mean vcpus?" in report
+    assert "LabError: A cloud has no option 'host'. Its options are hosts, seed and cloud_file." in report
 
 
 def test_the_plugin_imports_nothing_for_tests_without_a_cloud(tmp_path: Path) -> None:

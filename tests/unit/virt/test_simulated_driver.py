@@ -27,6 +27,7 @@ from kilonova.virt.driver import (
 )
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.faults import FaultInvalid, parse
+from kilonova.virt.simulated.hardware import HardwareInvalid
 from kilonova.virt.simulated.settings import Delays, SimulatedSettings, Sizes, generate_host_names
 from kilonova.virt.simulated.store import GuestStore, Incident
 from tests.unit.virt.guest_specs import guest
@@ -332,3 +333,14 @@ def test_a_share_that_cannot_be_mounted_is_named_with_its_host(tmp_path: Path) -
     driver = broken(tmp_path, "share@1")
     with pytest.raises(ShareFailed, match=f"Share s cannot be mounted on host {HOST}: "):
         driver.mount(HOST, "server", Share("s", "tag", "NFS", "127.0.0.1:/s"))
+
+
+def test_a_named_host_has_the_default_for_each_omitted_size():
+    settings = SimulatedSettings(hosts=9, sizes=Sizes(4, 512, 10), named_hosts=("a", "b:8::20"))
+    assert settings.list_hosts() == {"a": Sizes(4, 512, 10), "b": Sizes(8, 512, 20)}
+
+
+@pytest.mark.parametrize("names", ["a,a", "a:1", "a:0:1:1", "a:x:1:1", "a:1:1:1:1", ":1:1:1", "a b"])
+def test_a_malformed_or_repeated_named_host_is_refused(names):
+    with pytest.raises(HardwareInvalid, match="named_hosts"):
+        SimulatedSettings(named_hosts=tuple(names.split(","))).list_hosts()
