@@ -11,7 +11,7 @@ import logging
 import sqlite3
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -131,10 +131,13 @@ class Database:
         except BaseException:
             connection.close()
             raise
-        if len(self._spare) < self._max_spare:
-            self._spare.append(connection)
-        else:
-            connection.close()
+        self._spare.append(connection)
+        self._close_spare(self._max_spare)  # after the append, so that a concurrent `retire` leaves none
+
+    def _close_spare(self, keep: int) -> None:
+        while len(self._spare) > keep:
+            with suppress(IndexError):  # another thread has taken the last one
+                self._spare.pop().close()
 
     @contextmanager
     def connect_for_inspection(self) -> Iterator[sa.Connection]:
@@ -194,8 +197,7 @@ class Database:
         """Close all connections. The object must not be used afterwards."""
         if self._watch is not None:
             self._watch.stop()
-        while self._spare:
-            self._spare.pop().close()
+        self._close_spare(0)
         self._writer.dispose()
         self._reader.dispose()
 
@@ -210,6 +212,7 @@ class Database:
 
         for engine in {self._writer, self._reader}:
             event.listen(engine, "do_connect", refuse)
+        self._max_spare = 0
         self.dispose()
 
     def now(self) -> sa.sql.expression.ColumnElement[Any]:
