@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.databases import KINDS
 from tests.differential.clouds import NOTIFICATIONS_CONFIG, start_kilonova_with_notifications
 from tests.differential.known_differences import find_unlisted
 from tests.differential.known_notification_differences import KNOWN_IN_NOTIFICATIONS
@@ -10,11 +9,6 @@ from tests.differential.recording import replay
 from tests.differential.suites import get_cases
 
 pytestmark = pytest.mark.integration
-
-
-@pytest.fixture(params=KINDS)
-def cloud_databases(request, shared):
-    return shared.cloud_databases(request.param)
 
 
 def test_the_differences_are_those_listed(cloud_databases, tmp_path):

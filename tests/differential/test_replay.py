@@ -2,18 +2,12 @@
 
 import pytest
 
-from tests.databases import KINDS
 from tests.differential.clouds import start_kilonova
 from tests.differential.known_differences import KNOWN, find_unlisted
 from tests.differential.recording import replay
 from tests.differential.suites import RESPONSE_SUITES, get_cases
 
 pytestmark = pytest.mark.integration
-
-
-@pytest.fixture(scope="module", params=KINDS)
-def cloud_databases(request, shared):
-    return shared.cloud_databases(request.param)
 
 
 @pytest.fixture(scope="module")
