@@ -34,6 +34,26 @@ import pathlib
 from kilonova.virt.libvirt.storage import os_brick_volumes
 assert os_brick_volumes._load(pathlib.Path.cwd()).InitiatorConnector.factory("ISCSI", None).connect_volume
 """,
+    "keys": """
+from cursive import certificate_utils, signature_utils
+from kilonova.conf.load import load
+from kilonova.wiring.key_manager import open_key_manager
+assert type(open_key_manager(load([]))._backend).__name__ == "BarbicanKeyManager"
+assert signature_utils.SignatureKeyType.lookup("RSA-PSS").create_verifier and certificate_utils.is_issuer
+""",
+    "ports": """
+import os_vif.objects
+import kilonova.virt.libvirt.network.os_vif_ports
+from vif_plug_ovs import ovs, privsep
+os_vif.objects.register_all()
+assert ovs.OvsPlugin.load("ovs").describe().vif_info and privsep.vif_plug.set_client_mode
+""",
+    "tracing": """
+import os
+os.environ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"] = "http://127.0.0.1:{port}/v1/traces"
+from kilonova.core.tracing_sdk import create_tracer
+assert create_tracer("test").start("request", "SERVER", None, dict()).traceparent.startswith("00-")
+""",
     "pytest": """
 import pathlib, pytest
 pathlib.Path("test_boot.py").write_text('''
