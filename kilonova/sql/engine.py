@@ -131,11 +131,15 @@ class Database:
         except BaseException:
             connection.close()
             raise
-        self._spare.append(connection)
-        self._close_spare(self._max_spare)  # after the append, so that a concurrent `retire` leaves none
+        if len(self._spare) < self._max_spare:
+            self._spare.append(connection)
+            if not self._max_spare:  # another thread has called `retire` since the comparison
+                self._close_spare()
+        else:
+            connection.close()
 
-    def _close_spare(self, keep: int) -> None:
-        while len(self._spare) > keep:
+    def _close_spare(self) -> None:
+        while self._spare:
             with suppress(IndexError):  # another thread has taken the last one
                 self._spare.pop().close()
 
@@ -197,7 +201,7 @@ class Database:
         """Close all connections. The object must not be used afterwards."""
         if self._watch is not None:
             self._watch.stop()
-        self._close_spare(0)
+        self._close_spare()
         self._writer.dispose()
         self._reader.dispose()
 
