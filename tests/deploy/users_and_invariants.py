@@ -84,6 +84,11 @@ class DeploymentUsers:
         found: list[dict[str, Any]] = self.admin.get("/servers/detail?all_tenants=1&limit=1000")["servers"]
         return found
 
+    def migrations(self, server: str) -> list[dict[str, Any]]:
+        """The migrations of a server, newest first. A deleted server has none."""
+        found: list[dict[str, Any]] = self.admin.get(f"/os-migrations?instance_uuid={server}")["migrations"]
+        return found
+
     def _hosts(self) -> int:
         rows = self.admin.get("/os-services?binary=nova-compute")["services"]
         return sum(row["state"] == "up" for row in rows)
@@ -142,12 +147,15 @@ def find_inconsistencies(people: DeploymentUsers, spare: Collection[str] = ()) -
     """Return the differences between the existing resources and the resources that the servers need.
 
     A server in ERROR may keep its resources on its own host until it is deleted, but none elsewhere. spare: volumes
-    that may exist without a server.
+    that may exist without a server. The resources are read one after the other, so a workflow that is still running
+    can cause a difference that the next call does not find.
     """
     servers = people.servers()
     unstable = [row["id"] for row in servers if not is_stable(row)]
     failed = {row["id"]: row for row in servers if row["status"] == "ERROR"}
-    needs = _expected_resources(people, servers)
+    resized = [row["id"] for row in servers if row["status"] == "VERIFY_RESIZE"]
+    moves = {id_: row for id_ in resized for row in people.migrations(id_)[:1]}
+    needs = _expected_resources(servers, moves)
     # Volumes of an offloaded server are reserved, or in use if they were attached after it left its host.
     offloaded = {(row["id"], one["id"]) for row in servers if row["status"] == OFFLOADED for one in _volumes(row)}
     there: dict[str, Any] = {
@@ -164,21 +172,22 @@ def find_inconsistencies(people: DeploymentUsers, spare: Collection[str] = ()) -
     found: dict[str, Any] = {name: _difference(*pair) for name, pair in wrong.items()}
     if unstable:
         found["unstable"] = unstable
+    if missing := [id_ for id_ in resized if id_ not in moves]:
+        found["migrations"] = {"missing": missing}
     if left := people.unfinished():
         found["workflows"] = left
     return found
 
 
-def _expected_resources(people: DeploymentUsers, servers: list[dict[str, Any]]) -> dict[str, Any]:
-    """Return the resources that servers need, including on the source host of an unconfirmed resize."""
+def _expected_resources(servers: list[dict[str, Any]], moves: dict[str, Any]) -> dict[str, Any]:
+    """Return the resources that servers need. moves: by server, the unconfirmed resize, which needs its source host."""
     active = {row["id"]: row for row in servers if row["status"] in RUNNING}
     allocations, guests = {}, []
     for id_, row in active.items():
         room = {"VCPU": 1, "MEMORY_MB": row["flavor"]["ram"]} | _disk(row)
         allocations[id_] = {row["OS-EXT-SRV-ATTR:hypervisor_hostname"]: room}
         guests.append((id_, row["OS-EXT-SRV-ATTR:host"]))
-        if row["status"] == "VERIFY_RESIZE":
-            move = people.admin.get(f"/os-migrations?instance_uuid={id_}")["migrations"][0]
+        if move := moves.get(id_):
             before = {"MEMORY_MB": _OTHER_RAM[room["MEMORY_MB"]]} if move["migration_type"] == "resize" else {}
             allocations[move["uuid"]] = {move["source_node"]: room | before}
             guests.append((id_, move["source_compute"]))
