@@ -67,6 +67,8 @@ def test_a_deletion_ends_the_wait_with_409(running: RunningCloud, server: Server
         response = pool.submit(attach, running.demo, server, 409, net_id=network(running.demo))
         wait_until(lambda: listed(running.demo, server))
         running.demo.ok("DELETE", f"/servers/{server['id']}")
+        story = f"/servers/{server['id']}/story"  # a host that finished before the conductor cancels would give 200
+        wait_until(lambda: "undo plug" in str(running.admin.get(story, service="/scheduler")))
         clear_faults(running)
         assert "has cancelled" in response.result()
 

@@ -9,14 +9,14 @@ import pytest
 from kilonova.bus.guest import Disk
 from kilonova.clients.keys import KeyForbidden
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.core import ids
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.host import guest_secrets
 from kilonova.virt.libvirt.storage import os_brick_volumes, volume_encryption, volumes
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.unit.virt.libvirt.sample_domains import HOST, SETTINGS, domain, values
 
-SERVER, GIB = ids.new_uuid(), 2**30
+SERVER = "11111111-2222-4333-8444-555555555555"  # with a random one, the UUID of a secret can contain the passphrase
+GIB = 2**30
 LUKS = {"provider": "luks", "control_location": "front-end", "encryption_key_id": "key"}
 
 
