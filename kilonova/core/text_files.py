@@ -104,7 +104,7 @@ def explain_yaml_error(path: str | Path, text: str, error: Exception) -> FileInv
         problem = "indent with spaces, not with a tab"
     elif re.search("cannot start any token|alias|anchor|tag|mapping values are not", f"{error}"):
         problem = "check the indentation, and quote a value that has a colon or starts with a special character"
-    problem = re.sub(r",? but found '.'| '.'$", "", problem)
+    problem = re.sub(r",? but (found|got) '.'| '.'$", "", problem)
     start = getattr(error, "context_mark", None)
     if start is not None and re.search("simple key|quoted scalar", getattr(error, "context", "")):
         mark = start  # PyYAML notices a missing colon or quote only on a later line

@@ -35,6 +35,12 @@ def test_a_mistake_is_reported_with_its_line(tmp_path, read, data, text):
     assert "hidden" not in str(caught.value)
 
 
+def test_an_open_bracket_is_reported_in_a_whole_sentence(tmp_path):
+    (tmp_path / "file").write_text("a: [1\nb: 2\n")
+    with pytest.raises(FileInvalid, match=r"expected ',' or '\]'$"):
+        read_yaml(tmp_path / "file")
+
+
 @pytest.mark.parametrize("read", [read_json, read_yaml])
 def test_a_file_from_windows_is_read(tmp_path, read):
     (tmp_path / "file").write_bytes(b'\xef\xbb\xbf{\r\n"a": "\xc3\xa9"\r\n}\r\n')
