@@ -10,7 +10,7 @@ OPTS = (
     cfg.ListOpt(
         "named_hosts", default=[],
         help="Simulated hosts as name or name:vcpus:memory_mb:local_gb, in place of the numbered ones. An empty size "
-        "stands for the option of that name.",
+        "stands for the option of that name. Only for an agent that runs alone; `kilonova up` takes a cloud file.",
     ),
     cfg.IntOpt("vcpus", default=32, min=1, help="Number of CPUs of each simulated host."),
     cfg.IntOpt("memory_mb", default=196608, min=1, help="Memory of each simulated host in MiB."),

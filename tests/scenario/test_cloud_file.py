@@ -236,17 +236,40 @@ def test_up_refuses_a_mistake_before_it_erases_anything_and_remembers_a_good_fil
             "cloud.yaml:2: hosts cannot be declared with compute_driver = libvirt.LibvirtDriver",
         ),
         ("zones: [a]", "[simulated]\nnamed_hosts = one", "a.conf:2: [simulated] named_hosts is for an agent"),
+        ("hosts: [name: a]", "[simulated]\nnamed_hosts = b", "a.conf:2: [simulated] named_hosts is for an agent"),
+        (None, "[DEFAULT]\ncompute_driver = nosuch", "a.conf:2: [DEFAULT] compute_driver = nosuch is no driver"),
+        (None, "[quota]\ncores = many", "a.conf:2: [quota] cores"),
+        (None, "[filter_scheduler]\nenabled_filters = Nope", "a.conf:2: enabled_filters names Nope"),
     ],
-    ids=["driver", "option"],
+    ids=["hosts and driver", "option", "hosts and option", "unknown driver", "bad value", "unknown filter"],
 )
-def test_up_refuses_hosts_that_it_would_not_create_before_it_erases_anything(tmp_path, text, config, said):
-    file, conf = tmp_path / "cloud.yaml", tmp_path / "a.conf"
-    file.write_text(text)
-    conf.write_text(config)
+def test_up_refuses_a_configuration_before_it_erases_anything(tmp_path, text, config, said):
+    (conf := tmp_path / "a.conf").write_text(config)
+    assert_refused_and_kept(tmp_path, text, said, "--config-file", str(conf))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        (None, "--private-cidr 10.0.0.0/16 and --public-cidr 10.0.0.0/24 overlap"),
+        ("zones: [a]\nnetworks: [name: private]", "cloud.yaml:2: the file omits the initial networks"),
+        ("zones: [a]\ndefaults: false", "cloud.yaml:2: the file omits the initial networks"),
+    ],
+    ids=["overlap", "own network", "no defaults"],
+)
+def test_up_refuses_address_ranges_before_it_erases_anything(tmp_path, text, said):
+    assert_refused_and_kept(tmp_path, text, said, "--public-cidr", "192.0.2.0/24" if text else "10.0.0.0/24")
+
+
+def assert_refused_and_kept(tmp_path, text, said, *options):
+    if text:
+        (file := tmp_path / "cloud.yaml").write_text(text)
+        options += ("--cloud-file", str(file))
     with closing(Command(tmp_path / "state")) as cloud:
         assert cloud.up()
         assert cloud.stop() == 0
         secrets = (cloud.state_dir / "secrets.json").read_text()
-        assert (cloud.up("--fresh", "--cloud-file", str(file), "--config-file", str(conf)), cloud.ended()) == ([], 1)
+        assert (cloud.up("--fresh", *options), cloud.ended()) == ([], 1)
         assert said in cloud.said()
         assert (cloud.state_dir / "secrets.json").read_text() == secrets

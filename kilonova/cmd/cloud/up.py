@@ -40,6 +40,7 @@ from kilonova.conf.all_in_one import (
     QEMU,
     SIMULATED,
     AllInOneSettings,
+    Certificate,
     Secrets,
 )
 from kilonova.conf.errors import ConfigError
@@ -154,17 +155,19 @@ def run(arguments: argparse.Namespace) -> int:
     path = state_dir.get_path(arguments)
     _check_guests(arguments, path)
     file = _read_cloud_file(arguments, path)
+    if arguments.fresh:
+        _choose_options(arguments, path, {}, file)  # refuse them before anything is erased
+
+    def choose_certificate(folder: Path) -> Certificate | None:
+        return certificate.ensure_generated(folder / "tls", arguments.host) if arguments.tls else own_certificate
 
     def serve(become_ready: Callable[[], None]) -> int:
         os.umask(0o077)  # databases and logs are for their owner only
-        if file and arguments.cloud_file:
-            _try_cloud_file(arguments, file, path, config_files)
+        if arguments.cloud_file or (arguments.fresh and config_files):
+            _try_files(arguments, file, path, config_files, choose_certificate)
         with state_dir.acquire(path, fresh=arguments.fresh) as directory:
             settings = _build_settings(arguments, directory, port, config_files, file)
-            served_certificate = (
-                certificate.ensure_generated(path / "tls", arguments.host) if arguments.tls else own_certificate
-            )
-            settings = replace(settings, certificate=served_certificate)
+            settings = replace(settings, certificate=choose_certificate(path))
             try:
                 return _serve(settings, directory, become_ready, arguments.detach)
             finally:
@@ -213,15 +216,21 @@ def _read_cloud_file(arguments: argparse.Namespace, path: Path) -> CloudFile | N
     return cloud_file.parse(stored.get("cloud_file", "state.json"), stored["cloud_file_text"])
 
 
-def _try_cloud_file(arguments: argparse.Namespace, file: CloudFile, path: Path, config_files: tuple[Path, ...]) -> None:
-    """Apply the file to a temporary cloud, so that a value which a service refuses leaves the real one untouched."""
-    from kilonova.wiring.standalone.up_process import try_cloud_file
+def _try_files(
+    arguments: argparse.Namespace,
+    file: CloudFile | None,
+    path: Path,
+    config_files: tuple[Path, ...],
+    choose_certificate: Callable[[Path], Certificate | None],
+) -> None:
+    """Start a temporary cloud with the user's files, so that a mistake in them leaves the real cloud untouched."""
+    from kilonova.wiring.standalone.up_process import try_settings
 
     stored = {} if arguments.fresh else state_dir.read_stored_state(path)
     use_qemu = stored.get("guests", arguments.guests) == QEMU
-    if use_qemu and file.hosts:
+    if use_qemu and file and file.hosts:
         raise file.fail(file.declared, "hosts with QEMU guests cannot be declared: use --hosts", "hosts")
-    options = _choose_options(arguments, stored, file)
+    options = _choose_options(arguments, path, stored, file)
     secrets = Secrets(*(ids.new_password() for _ in range(4)))
     with tempfile.TemporaryDirectory(prefix="kilonova-") as folder:
         settings = AllInOneSettings(
@@ -232,11 +241,12 @@ def _try_cloud_file(arguments: argparse.Namespace, file: CloudFile, path: Path, 
             secrets=secrets,
             config_files=config_files,
             cloud_file=file,
+            certificate=choose_certificate(Path(folder)),
         )
         logging.disable()  # the real start reports the same warnings
         try:
             with _translate_start_errors(settings):
-                try_cloud_file(settings)
+                try_settings(settings)
         finally:
             logging.disable(logging.NOTSET)
 
@@ -336,14 +346,31 @@ def _build(settings: AllInOneSettings) -> Cloud:
     return wiring.all_in_one(settings)
 
 
-def _choose_options(arguments: argparse.Namespace, stored: dict[str, Any], file: CloudFile | None) -> dict[str, Any]:
-    """Return the options that state.json keeps: from the command line, or as they are stored, or their defaults."""
+def _choose_options(
+    arguments: argparse.Namespace, path: Path, stored: dict[str, Any], file: CloudFile | None
+) -> dict[str, Any]:
+    """Return the options that state.json keeps: from the command line, or as they are stored, or their defaults.
+
+    Raises OverlappingNetworks, CloudFileInvalid or StateDirDamaged.
+    """
     use_qemu = stored.get("guests", arguments.guests) == QEMU
     public = LOOPBACK_PUBLIC_CIDR if use_qemu else DEFAULT_PUBLIC_CIDR
     hosts = int(stored.get("hosts", 1 if use_qemu else DEFAULT_HOSTS))
+    private = arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR)
+    public = arguments.public_cidr or stored.get("public_cidr", public)
+    try:
+        overlap = ip_network(private).overlaps(ip_network(public))
+    except ValueError as error:
+        raise state_dir.StateDirDamaged(path=str(path / "state.json"), reason=error) from error
+    if overlap:
+        raise OverlappingNetworks(private=private, public=public)
+    has_ranges = arguments.private_cidr or arguments.public_cidr
+    if file and not file.keeps_default_networks and has_ranges and "hosts" not in stored:
+        cause = "the file omits the initial networks, so --private-cidr and --public-cidr cannot be given"
+        raise file.fail(file.declared, cause, "networks" if file.declared.defaults else "defaults")
     return {
-        "private_cidr": arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR),
-        "public_cidr": arguments.public_cidr or stored.get("public_cidr", public),
+        "private_cidr": private,
+        "public_cidr": public,
         "hosts": file.count_hosts(arguments.hosts, hosts) if file else arguments.hosts or hosts,
     }
 
@@ -365,14 +392,7 @@ def _build_settings(
         if requested is not None and stored.get(name, requested) != requested:
             raise ImmutableOptionChanged(path=str(directory.path), option=option, known=stored[name])
     use_qemu = stored.get("guests", arguments.guests) == QEMU
-    options = _choose_options(arguments, stored, file)
-    private, public, hosts = options["private_cidr"], options["public_cidr"], options["hosts"]
-    try:
-        overlap = ip_network(private).overlaps(ip_network(public))
-    except ValueError as error:
-        raise state_dir.StateDirDamaged(path=str(directory.path / "state.json"), reason=error) from error
-    if overlap:
-        raise OverlappingNetworks(private=private, public=public)
+    options = _choose_options(arguments, directory.path, stored, file)
     state = stored | options
     if file and file.hosts:  # the number applies again if a later file declares no hosts
         state["hosts"] = stored.get("hosts", DEFAULT_HOSTS)
@@ -391,9 +411,7 @@ def _build_settings(
         host=arguments.host,
         port=port,
         state_dir=directory.path,
-        hosts=hosts,
-        private_cidr=private,
-        public_cidr=public,
+        **options,
         secrets=secrets,
         config_files=config_files,
         reset_admin=arguments.admin_password is not None,

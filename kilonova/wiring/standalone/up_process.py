@@ -13,21 +13,24 @@ from functools import partial
 from typing import Any
 
 from kilonova.conf.all_in_one import AllInOneSettings
+from kilonova.conf.config_files import read_assignments
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core import log, tracing
+from kilonova.core.errors import Invalid
 from kilonova.http import session_path
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import openstack
+from kilonova.wiring import drivers
 from kilonova.wiring.consoleproxy import ALL_IN_ONE_PATH, build_console_url_options
 from kilonova.wiring.embedded import build_streamed_router
 from kilonova.wiring.process_components import Cloud, send_error, strip_path_prefix
 from kilonova.wiring.standalone.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
 from kilonova.wiring.standalone.process_wide_objects import SharedResources
-from kilonova.wiring.standalone.resettable_cloud import ReplaceableCloud
+from kilonova.wiring.standalone.resettable_cloud import CloudNotRunning, ReplaceableCloud
 
 _DEFAULTS: dict[str, Any] = {
     # Logs are limited to 100 MB, because nobody watches the disk of such a cloud.
@@ -79,16 +82,21 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
     return Cloud(settings.base_url, parts, main.current.databases.opened, server())
 
 
-def try_cloud_file(settings: AllInOneSettings) -> None:
-    """Apply the cloud file to a temporary cloud in the state directory, so that the services check its values.
+def try_settings(settings: AllInOneSettings) -> None:
+    """Start a temporary cloud in the state directory, so that the services check the configuration and the cloud file.
 
     Raises CloudFileInvalid, ConfigError or CloudNotRunning.
     """
     conf = _load_conf(settings)
     review(conf, PROCESSES).require_usable()
+    drivers.find_factory(conf.compute_driver or "simulated")  # the temporary cloud has simulated hosts
     clouds = LabClouds(settings, _create_shared(settings, conf, None))
     try:
-        clouds.create(settings.hosts, None, settings.cloud_file)
+        clouds.create(settings.hosts if settings.cloud_file else 1, None, settings.cloud_file)
+    except CloudNotRunning as error:
+        if isinstance(error.__cause__, ConfigError | Invalid):  # report it as the real start would
+            raise error.__cause__ from None
+        raise
     finally:
         clouds.stop()
 
@@ -131,10 +139,10 @@ def _load_conf(settings: AllInOneSettings) -> Any:
     conf = load(settings.config_files, _build_overrides(settings), warn=False)
     if conf.http.cert_file and not settings.certificate:
         raise ConfigError("[http] cert_file is for services that run alone: name the certificate with --tls-cert.")
-    if (file := settings.cloud_file) and file.hosts:
-        if (driver := conf.compute_driver or "simulated") != "simulated":
-            raise file.fail(file.declared, f"hosts cannot be declared with compute_driver = {driver}", "hosts")
-    elif conf.simulated.named_hosts:
+    if (file := settings.cloud_file) and file.hosts and (driver := conf.compute_driver or "simulated") != "simulated":
+        raise file.fail(file.declared, f"hosts cannot be declared with compute_driver = {driver}", "hosts")
+    lines = read_assignments([str(path) for path in settings.config_files])  # in `conf`, the cloud file overrides them
+    if any((line.group, line.name) == ("simulated", "named_hosts") and line.value for line in lines):
         raise ConfigError("[simulated] named_hosts is for an agent that runs alone: declare hosts with --cloud-file.")
     for key, value in (_DEFAULTS | build_console_url_options(settings.base_url)).items():
         group, _, name = key.rpartition(".")
