@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -14,6 +15,7 @@ from kilonova.http.long_polling import TaskWaits
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from kilonova.wiring.standalone import up_process
+from kilonova.workflows.steps import late_heartbeats
 from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.ports import free_port
 from tests.scenario import running_cloud
@@ -73,7 +75,10 @@ def test_a_new_server_is_active_at_the_first_look_stopped_at_the_next_and_then_g
     assert len(waited(here, server)) == 3
 
 
-def test_a_server_without_a_host_is_in_error_at_the_first_look(here: running_cloud.RunningCloud) -> None:
+def test_a_server_without_a_host_is_in_error_at_the_first_look(here: running_cloud.RunningCloud, monkeypatch) -> None:
+    asked, admit = threading.Event(), TaskWaits.admit  # scheduling has no delay, and could fail before the GET arrives
+    monkeypatch.setattr(TaskWaits, "admit", lambda *arguments: asked.set() or admit(*arguments))
+    monkeypatch.setattr(late_heartbeats, "wait_for_hosts", lambda *_: asked.wait(_LONGEST) and None)
     giant = here.admin.ok("POST", "/flavors", {"flavor": {"name": "giant", "ram": 64, "vcpus": 1, "disk": 10**5}})
     server = running_cloud.create(here.demo, flavorRef=giant["flavor"]["id"])
     assert status(here.demo, server) == "ERROR"
