@@ -10,6 +10,7 @@ from unittest import mock
 from kilonova.bus.notifications import Notifications
 from kilonova.workflows.engine.engine import Engine
 from tests.support.waiting import wait_until
+from tests.workflows.harness import live_rows
 
 LOGGER = "oslo.messaging.notification"
 QUIET_S = 1.5
@@ -60,7 +61,7 @@ def collect_from_kilonova():
 
     def take():
         engine, sender = engines.call_args.args[0], senders.call_args.args[0]
-        wait_until(lambda: not engine.live)
+        wait_until(lambda: not live_rows(engine._api) and not engine.live)  # the engine hears of new rows later
         sender.send(_MARKER, dict, "test", versioned=True)
         found = []
         while (message := collector.messages.get(timeout=60))["event_type"] != _MARKER:
