@@ -8,6 +8,7 @@ SUITES := .venv-suites
 INTEROP := .venv-interop
 EXAMPLES := .venv-examples
 TOOLS := .venv-tools
+BENCH_NOVA := .venv-bench-nova
 ARGS ?=
 SEEDS ?= 1000
 # How many of the slowest tests pytest lists. 0 lists all.
@@ -31,7 +32,7 @@ KEY_TESTS := $(addprefix tests/openstack/test_,encrypted_volumes.py encrypted_tp
 NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_kolla.py tests/openstack/test_cloud_init.py)
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
-FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow browser-full proofs random-seeds coverage simulate chaos chaos-services attacks growth \
+FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow mysqlclient browser-full proofs random-seeds coverage simulate chaos chaos-services attacks growth \
 	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
 	$(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
@@ -42,7 +43,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-openstack test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) screenshots find docs dist release lock clean
+.PHONY: help up venv client peers test-integration test-openstack test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) bench bench-scale screenshots find docs dist release lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -82,7 +83,7 @@ list-parts:  ## Print the parts of test-full, each of which is a target
 
 # The parts of test-integration
 
-servers: $(VENV)/.dev $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
+servers: $(VENV)/.mysqlclient $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
 	$(PYTEST) -n 2 --tier integration $(OWN_TARGETS) $(ARGS)
 
 one-core-parts:  ## Run guests, chaos-fixed, browser and first-minute, two at a time
@@ -145,8 +146,11 @@ build/debian-image/disk: tests/openstack/setup/debian-image
 
 # The other parts of test-full
 
-slow: $(VENV)/.dev $(PEERS)/.done  ## Run the tests of the last tier that have no target of their own
+slow: $(VENV)/.mysqlclient $(PEERS)/.done  ## Run the tests of the last tier that have no target of their own
 	$(PYTEST) -n 2 --tier full $(OWN_TARGETS) --ignore=$(MATRIX) --ignore=tests/attacks --ignore=tests/faults $(ARGS)
+
+mysqlclient: $(VENV)/.mysqlclient $(PEERS)/.done  ## Run the second tier's tests on MariaDB again, with the C driver
+	KILONOVA_TEST_MARIADB=mysql+mysqldb://$${KILONOVA_TEST_MARIADB#*://} $(PYTEST) -n 2 --tier integration -k mariadb $(OWN_TARGETS) $(ARGS)
 
 browser-full: $(VENV)/.dev $(PEERS)/.done  ## Test the longer flows of the web UI in Chromium
 	$(PYTEST) --tier full tests/browser $(ARGS)
@@ -171,7 +175,7 @@ chaos: $(VENV)/.dev  ## Kill the one process of a cloud 500 times, with a random
 chaos-services: $(VENV)/.dev  ## Kill separate processes 100 times, with a random seed
 	$(VENV)/bin/python -m tests.chaos --kills 100 --services $(ARGS)
 
-attacks: $(VENV)/.dev  ## Attack and break a cloud for minutes
+attacks: $(VENV)/.mysqlclient  ## Attack and break a cloud for minutes
 	KILONOVA_TEST_ATTACK_SECONDS=30 KILONOVA_TEST_FAULT_SECONDS=60 $(PYTEST) tests/attacks tests/faults $(ARGS)
 
 growth: $(VENV)/.dev  ## Compare what each request costs in a small and a larger cloud (ARGS="--sizes 1000 100000")
@@ -220,6 +224,14 @@ schemas: $(VENV)/.dev $(SUITES)/.done $(INTEROP)/.done  ## Check the requests an
 openapi: $(VENV)/.dev $(SUITES)/.done  ## Send requests generated from the OpenAPI document for ten minutes
 	KILONOVA_TEST_OPENAPI_SECONDS=300 $(PYTEST) tests/suites/test_schemathesis.py $(ARGS)
 
+# Benchmarks
+
+bench:  ## Compare speed and memory with Nova's and with the goals; as root on an idle Debian 12 (some with ARGS="--parts itself")
+	.ci/with-services --bench sh -c '$(MAKE) -s $(VENV)/.bench $(BENCH_NOVA)/.done && $(VENV)/bin/python -m benchmarks.goals $(ARGS)'
+
+bench-scale:  ## Cut off one of three large cells (ARGS=cells), or restart the broker of 1,000 agents (ARGS=broker); as root on Debian 12
+	.ci/with-services --bench sh -c '$(MAKE) -s $(VENV)/.bench && $(VENV)/bin/python -m benchmarks.scale $(ARGS)'
+
 # Other targets
 
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
@@ -252,6 +264,9 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) $(TEST_PACKAGES) --group dev -c requirements/test.lock pyproject.toml -o requirements/dev.lock
 	$(UV_COMPILE) --extra libvirt -c requirements/runtime.lock pyproject.toml -o requirements/libvirt.lock
 	$(UV_COMPILE) --extra volumes --extra ports --extra keys -c requirements/dev.lock pyproject.toml -o requirements/volumes.lock
+	$(UV_COMPILE) --extra mysqlclient -c requirements/dev.lock pyproject.toml -o requirements/mysqlclient.lock
+	$(UV_COMPILE) --group bench -c requirements/dev.lock -o requirements/bench.lock
+	$(UV_COMPILE) --group bench-nova -o requirements/bench-nova.lock
 	$(UV_COMPILE) --group client -o requirements/client.lock
 	$(UV_COMPILE) --group peers -o requirements/peers.lock
 	$(UV_COMPILE) --group openstack -o requirements/openstack.lock
@@ -262,7 +277,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-manila-cyborg .venv-nova .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) $(BENCH_NOVA) .venv-openstack .venv-manila-cyborg .venv-nova .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always
@@ -284,6 +299,18 @@ $(VENV)/.dev: $(VENV)/.test requirements/dev.lock
 
 $(VENV)/.volumes: $(VENV)/.dev requirements/volumes.lock
 	@sh tools/venv.sh $(VENV) requirements/volumes.lock
+	@touch $@
+
+$(VENV)/.mysqlclient: $(VENV)/.dev requirements/mysqlclient.lock
+	@sh tools/venv.sh $(VENV) requirements/mysqlclient.lock
+	@touch $@
+
+$(VENV)/.bench: $(VENV)/.mysqlclient requirements/bench.lock
+	@sh tools/venv.sh $(VENV) requirements/bench.lock
+	@touch $@
+
+$(BENCH_NOVA)/.done: requirements/bench-nova.lock tools/venv.sh
+	@sh tools/venv.sh $(BENCH_NOVA) requirements/bench-nova.lock
 	@touch $@
 
 $(CLIENT)/.done: requirements/client.lock tools/venv.sh

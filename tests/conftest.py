@@ -17,7 +17,13 @@ from tests.databases import DatabasePool
 from tests.databases import shared as shared_databases
 from tests.support.seeds import RANDOM
 
-pytest_plugins = ["pytester", "tests.provoked", "tests.support.background_errors", "tests.support.tiers"]
+pytest_plugins = [
+    "pytester",
+    "tests.provoked",
+    "tests.support.background_errors",
+    "tests.support.statement_cache",
+    "tests.support.tiers",
+]
 
 settings.register_profile(
     "fixed", derandomize=True, database=None, deadline=None, suppress_health_check=[HealthCheck.too_slow]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import shutil
 import signal
 import socket
@@ -79,16 +80,26 @@ class KillableBroker:
             "ENABLED_PLUGINS_FILE": self._directory / "none",
         }
         settings = [f"RABBITMQ_{name}={value}" for name, value in environment.items()]
-        command = ["runuser", "-u", "rabbitmq", "--", "env", *settings, "rabbitmq-server", "-detached"]
+        files = ["prlimit", f"--nofile={resource.getrlimit(resource.RLIMIT_NOFILE)[1]}"]
+        command = ["runuser", "-u", "rabbitmq", "--", *files, "env", *settings, "rabbitmq-server", "-detached"]
         subprocess.run(command, check=True, timeout=60, cwd=self._directory, capture_output=True)
         end = time.monotonic() + 180  # seconds; a busy machine needs more than 60
         while not self._listens():
             assert time.monotonic() < end, "the broker does not come up"
             time.sleep(0.1)
 
+    @property
+    def pid(self) -> int:
+        """The id of its process."""
+        return int((self._directory / "pid").read_text())
+
+    def control(self, *arguments: str) -> str:
+        """Run rabbitmqctl for this broker, and return its output."""
+        return subprocess.check_output(["rabbitmqctl", "-q", "-n", self._node, *arguments], text=True, timeout=600)
+
     def kill(self) -> None:
         """Kill the broker with SIGKILL."""
-        os.kill(int((self._directory / "pid").read_text()), signal.SIGKILL)
+        os.kill(self.pid, signal.SIGKILL)
         while self._listens():
             time.sleep(0.05)
 

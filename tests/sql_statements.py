@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
+from kilonova.sql.prepared_statements import get_statement_cache
 
 
 @dataclass
@@ -26,6 +27,15 @@ class Statements:
     def verbs(self) -> list[str]:
         """The first word of each."""
         return [text.split()[0] for text in self.texts]
+
+
+def count_compiled(*databases: Database) -> int:
+    """The number of statements that this process has compiled for these kinds of databases."""
+    caches = set()
+    for database in databases:
+        with database.read() as connection:
+            caches.add(get_statement_cache(connection.dialect))
+    return sum(cache.compiled for cache in caches)
 
 
 @contextmanager

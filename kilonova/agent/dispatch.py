@@ -28,7 +28,7 @@ from kilonova.agent.persistent_state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId
-from kilonova.bus.interface import Bus
+from kilonova.bus.interface import Bus, NoConsumer
 from kilonova.core import context, phases, tracing
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context
@@ -253,10 +253,11 @@ class Dispatcher:
         """Run a job and report its result. Return the transient error instead if the job must be retried."""
         with self._lock:
             ticket = self._in_flight[job.asked.ticket.id]  # a resent command has the newer epoch
-        report: CommandReport | None = None
+        report = earlier = None
         try:
             if not self._stopping and not self._state.is_stale(ticket):
-                report = self._state.get_result(ticket.id) or self._execute(job)
+                earlier = self._state.get_result(ticket.id)
+                report = earlier or self._execute(job)
         except TryAgain as error:
             return error
         except Exception:
@@ -264,7 +265,8 @@ class Dispatcher:
         with self._lock:
             newest = self._in_flight.pop(ticket.id)
         if report is not None:
-            self._report(msgspec.structs.replace(report, ticket=newest), job.ctx)
+            # If a report is asked for again, the queue with the conductor's name may not be this conductor's.
+            self._report(msgspec.structs.replace(report, ticket=newest), job.ctx, "" if earlier else newest.conductor)
         return None
 
     def _execute(self, job: _Job) -> CommandReport:
@@ -292,8 +294,12 @@ class Dispatcher:
             self._on_usage_changed(ticket.host)
         return report
 
-    def _report(self, report: CommandReport, ctx: Context) -> None:
+    def _report(self, report: CommandReport, ctx: Context, conductor: str = "") -> None:
+        """Send a report to the named conductor. Any other one forwards it through the database, which costs more."""
         try:
-            self._bus.cast(calls.command_report, report, ctx=ctx)
+            self._bus.cast(calls.command_report, report, to=conductor, ctx=ctx)
         except Unavailable as error:
+            if conductor and isinstance(error, NoConsumer):  # it uses the broker of another cell
+                self._report(report, ctx)
+                return
             LOG.warning("Failed to report command %s; will report when it is resent: %s", report.ticket.id, error.text)

@@ -10,10 +10,7 @@ import logging
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
-
-from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.clients.images import Images
 from kilonova.clients.keys import KeyManager, KeyUnreadable
@@ -21,6 +18,9 @@ from kilonova.conf.settings import option
 from kilonova.core import phases
 from kilonova.core.errors import Invalid
 from kilonova.core.image_data import ImageData
+
+if TYPE_CHECKING:
+    from cryptography import x509
 
 LOG = logging.getLogger(__name__)
 
@@ -62,6 +62,7 @@ class ImageVerifier:
 
         Also raises the errors of the image service, and Unavailable.
         """
+        from cryptography.exceptions import InvalidSignature
         from cursive.exception import SignatureVerificationError
 
         record = self._images.show(image)
@@ -83,6 +84,8 @@ class ImageVerifier:
             raise ImageUntrusted(image=image, reason="the signature does not match the image's data") from error
 
     def _read_certificate(self, secret: str) -> x509.Certificate:
+        from cryptography import x509
+
         try:
             return x509.load_der_x509_certificate(self.keys.read(secret, public=True))
         except ValueError:

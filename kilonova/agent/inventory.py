@@ -217,6 +217,12 @@ def merge_traits(desired: Provider, existing: Iterable[str]) -> frozenset[str]:
     return desired.traits | {name for name in existing if not _is_managed(name) and name not in desired.absent}
 
 
+def to_document(desired: Provider) -> dict[str, Any]:
+    """Return a new root provider as Placement's operation for many providers takes it."""
+    inventories = merge_inventory(desired, {})
+    return {"uuid": desired.uuid, "name": desired.name, "inventories": inventories, "traits": sorted(desired.traits)}
+
+
 def _is_managed(trait: str) -> bool:
     return trait.startswith("COMPUTE_") or trait in _ALWAYS or trait == HYPERTHREADING
 

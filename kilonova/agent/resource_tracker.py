@@ -12,6 +12,7 @@ import threading
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import Any, Final, Protocol
 
 from kilonova.agent import hardware, inventory
@@ -30,6 +31,7 @@ LOG = logging.getLogger(__name__)
 
 FIRST_BATCH_SIZE: Final = 40  # hosts whose providers make the agent ready; the others follow in the background
 _WORKERS: Final = 2
+_CREATE_TOGETHER: Final = 20  # new hosts per request
 _TRIES: Final = 4  # generation conflicts per host
 _LIST_ALL: Final = 20  # from this many hosts, listing all providers is cheaper than a request for each
 _HAD_CHILDREN: Final = "child providers"  # key in the agent's state: a host has had some, which may need deleting
@@ -40,6 +42,8 @@ class Providers(Allocations, Protocol):
     """The part of the Placement client that the agent uses."""
 
     def ensure_provider(self, uuid: str, name: str, parent: str | None = None) -> int: ...
+
+    def create_providers(self, providers: Sequence[dict[str, Any]]) -> bool: ...
 
     def delete_provider(self, uuid: str) -> bool: ...
 
@@ -71,6 +75,7 @@ class ResourceTracker:
             str, tuple[tuple[HostState, bool, frozenset[str]], bytes]
         ] = {}  # inputs and their fingerprint
         self._had_children = settings.report_in_placement or bool(state.get_value(_HAD_CHILDREN))
+        self._one_by_one = is_one_time
         self._disabled: set[str] = set()
         self._full = frozenset[str]()
         self._lock = threading.Lock()
@@ -212,6 +217,8 @@ class ResourceTracker:
         context.service_context()
         failures = 0
         while not self._stopping.is_set():
+            if self._create_together():
+                continue
             host = self._take()
             if host is None:
                 return
@@ -231,6 +238,45 @@ class ResourceTracker:
             except Exception:
                 LOG.exception("The provider of %s could not be brought up to date", host)
             self._finish(host)
+
+    def _create_together(self) -> bool:
+        """Create the providers of the next hosts with one request, if all are new. Returns whether it did.
+
+        After an error the next host is synced alone, which reports the reason; after a refusal, all hosts are.
+        """
+        with self._lock:
+            hosts = list(islice(self._queue, _CREATE_TOGETHER))
+            if self._one_by_one or len(hosts) < _CREATE_TOGETHER or any(host in self._fingerprints for host in hosts):
+                return False
+            for _ in hosts:
+                self._queue.popleft()
+        try:
+            with run_token.hold():
+                created = self._create_all(hosts)
+            self._one_by_one |= not created
+        except Exception as error:
+            LOG.debug("The providers of %s and further hosts could not be created together: %s", hosts[0], error)
+            created = False
+        for host in hosts if created else reversed(hosts):
+            self._finish(host, again=not created)
+        if created:
+            self.update(hosts)  # those that changed meanwhile
+        return created
+
+    def _create_all(self, hosts: Sequence[str]) -> bool:
+        facts = {host: self._get_facts(host) for host in hosts}
+        desired = {host: self._build_provider(host, *facts[host]) for host in hosts}
+        if any(row.children or any(map(_is_custom, row.inventory)) for row in desired.values()):
+            return False
+        for name in sorted({name for row in desired.values() for name in filter(_is_custom, row.traits)}):
+            self._placement.ensure_trait(name)
+        if not self._placement.create_providers([inventory.to_document(row) for row in desired.values()]):
+            return False
+        fingerprints = {host: row.fingerprint for host, row in desired.items()}
+        self._state.store_fingerprints("provider", fingerprints)
+        self._computed |= {host: (facts[host], fingerprints[host]) for host in hosts}
+        self._fingerprints |= fingerprints
+        return True
 
     def _take(self) -> str | None:
         with self._lock:

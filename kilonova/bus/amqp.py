@@ -1,10 +1,10 @@
 """The RPC bus between processes: RabbitMQ through oslo.messaging.
 
-Only this module and the oslo.messaging notifier import that library. A message is a single JSON string from `codec`,
+Only this package imports that library. A message is a single JSON string from `codec`,
 including context and errors, so the library's serializers and remote exceptions are not used. A message is acknowledged
 on arrival, before its handler runs; if a process dies with it, the sender must resend it (see `calls`).
 
-Importing this module costs 0.3 s and 36 MB, so only `wiring` imports it, and only if a transport URL is configured. A
+Importing this module takes a while, so only `wiring` imports it, and only if a transport URL is configured. A
 bus must not be shared across a fork.
 """
 
@@ -31,12 +31,14 @@ from kilonova.conf.load import ConfigError
 from kilonova.core import clock
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context, current
-from kilonova.sql.engine import in_transaction
+from kilonova.sql.open_transaction import in_transaction
 
 with warnings.catch_warnings():  # it imports eventlet, which Kilonova does not use and which warns of its deprecation
     warnings.simplefilter("ignore")
     import oslo_messaging as messaging
     from oslo_messaging import opts
+
+    from kilonova.bus import library_shortcuts
 
 LOG = logging.getLogger(__name__)
 
@@ -56,7 +58,6 @@ _METHOD = "message"  # the only endpoint method; the RPC method's name is inside
 _DEFAULT_SERVER_NAME = "any"  # the library requires a name for servers without an address; it is never a target
 _PING = "rpc_ping_enabled"  # the library reads it from oslo.config's global object
 _PROBE_TOPIC = "nobody"
-_HANDLER_STOP_TIMEOUT = 30.0  # seconds
 _CONNECTION_CLOSE_TIMEOUT = 5.0  # closing a connection blocks while the broker is unreachable
 _CLIENT_RETRIES = 1  # a second or two; 0 would fail for good on a connection that the broker has closed meanwhile
 _PROBE_TIMEOUT = 3.0
@@ -175,6 +176,7 @@ class AmqpBus:
         self._addresses, self._brokers = _parse_brokers(options)
         self._transport = messaging.get_rpc_transport(options)
         transient_queues.disable_fanout(self._transport)
+        library_shortcuts.apply(self._transport)
         self._missing_options = _list_missing_durability_options(options.oslo_messaging_rabbit)
         self._client = messaging.get_rpc_client(
             self._transport,
@@ -273,7 +275,7 @@ class AmqpBus:
         """
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}
-        _run_in_parallel([server.stop for server in servers], "servers", _HANDLER_STOP_TIMEOUT)
+        _run_in_parallel([server.stop for server in servers], "servers", library_shortcuts.HANDLER_STOP_TIMEOUT)
         _run_in_parallel([self._transport.cleanup], "groups of connections", _CONNECTION_CLOSE_TIMEOUT)
 
     @contextmanager
@@ -308,7 +310,9 @@ class _RpcServer:
     def __init__(self, transport: Any, topic: str, handlers: Mapping[str, Handler], address: str) -> None:
         target = messaging.Target(topic=topic, server=address or _DEFAULT_SERVER_NAME)
         self._topic, self._endpoint = topic, _Endpoint(topic, handlers)
-        self._server = messaging.get_rpc_server(transport, target, [self._endpoint])
+        self._server = messaging.get_rpc_server(
+            transport, target, [self._endpoint], server_cls=library_shortcuts.Server
+        )
 
     def start(self) -> None:
         """Wait for the broker, then start consuming messages."""

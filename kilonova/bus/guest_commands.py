@@ -22,6 +22,7 @@ class CommandId(msgspec.Struct, frozen=True):
     overrides: the server's earlier workflows that this workflow has cancelled; the agent runs no more of their
         commands.
     user_token: the requester's token, if the agent may have to read keys as that user. The agent removes it on arrival.
+    conductor: the id of the conductor that runs the workflow, and so needs the report; empty for any conductor.
     """
 
     database: str
@@ -33,6 +34,7 @@ class CommandId(msgspec.Struct, frozen=True):
     host: str
     overrides: tuple[str, ...] = ()
     user_token: str | None = None
+    conductor: str = ""
 
     def __repr__(self) -> str:
         return f"CommandId({self.id!r}, epoch={self.epoch}, server={self.server!r}, host={self.host!r})"

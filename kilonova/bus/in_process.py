@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -19,7 +19,7 @@ from kilonova.bus.interface import Handler, NoConsumer
 from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import Context, current
-from kilonova.sql.engine import in_transaction
+from kilonova.sql.open_transaction import in_transaction
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -30,10 +30,14 @@ class _Server:
 
 
 class LocalBus:
-    """The in-process `Bus` implementation. Unaddressed messages go round-robin to a topic's RPC servers."""
+    """The in-process `Bus` implementation. Unaddressed messages go round-robin to a topic's RPC servers.
 
-    def __init__(self, pool: Executor | None = None) -> None:
+    inline: casts whose handlers only pass work to another pool, and so may run in the sender's thread.
+    """
+
+    def __init__(self, pool: Executor | None = None, inline: Iterable[Call[Any, Any]] = ()) -> None:
         self._pool: Executor = pool or Pool("bus")
+        self._inline = {row.name for row in inline}
         self._lock = threading.Lock()
         self._servers: tuple[_Server, ...] = ()
         self._round_robin = itertools.count()
@@ -59,7 +63,10 @@ class LocalBus:
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         data = codec.encode_request(row, request, ctx or current())
-        self._pool.submit(handle_message, row.topic, self._find_handlers(row, to), data)
+        if row.name in self._inline and not in_transaction():
+            handle_message(row.topic, self._find_handlers(row, to), data)
+        else:
+            self._pool.submit(handle_message, row.topic, self._find_handlers(row, to), data)
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
         """Register handlers for a topic's RPC methods. Returns a function that unregisters them.

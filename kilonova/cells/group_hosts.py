@@ -16,7 +16,8 @@ from kilonova.core.scheduling.group_policy import HostRefused, objection
 from kilonova.db.queries import cell_mappings, reconciliation, servers
 from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries.group_hosts import GroupRow, MemberHost
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
 
 
 class GroupMembersUnavailable(Unavailable):

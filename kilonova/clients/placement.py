@@ -6,7 +6,7 @@ Only the public API is used, so that OpenStack's Placement can serve as well. Ge
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
 import msgspec
@@ -123,6 +123,8 @@ class Placement(Protocol):
     def get_usages(self, project_id: str, user_id: str | None = None) -> dict[str, int]: ...
 
     def ensure_provider(self, uuid: str, name: str, parent: str | None = None) -> int: ...
+
+    def create_providers(self, providers: Sequence[Doc]) -> bool: ...
 
     def list_providers(self, **filters: Any) -> list[Doc]: ...
 
@@ -312,6 +314,15 @@ class HttpPlacement:
             return int(self.show_provider(uuid)["generation"])
         except ProviderNotFound:
             raise ProviderConflict(provider=name, reason=parse_error(response)[1]) from None
+
+    def create_providers(self, providers: Sequence[Doc]) -> bool:
+        """Create root providers with `uuid`, `name`, `inventories` and `traits` in one request.
+
+        Returns False, and creates none, if Placement refuses: one may exist already, and only Kilonova's Placement has
+        this operation.
+        """
+        body = {"resource_providers": providers}
+        return self._rest.request("POST", "/kilonova/resource_providers", json=body, version="1.26").status == 204
 
     def list_providers(self, **filters: Any) -> list[Doc]:
         """Return the matching resource providers. filters: query parameters, such as `in_tree` and `member_of`."""

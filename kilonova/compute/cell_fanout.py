@@ -12,8 +12,8 @@ from typing import TypeVar
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.sql.connection import Connection
-from kilonova.sql.connectivity import format_error
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import format_error, is_unreachable
 from kilonova.sql.transient_errors import is_local
 
 LOG = logging.getLogger(__name__)

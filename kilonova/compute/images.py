@@ -6,14 +6,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from oslo_utils import strutils
-
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import image_properties
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.image_properties import ImagePropertyInvalid, get_boot_images
+from kilonova.core.image_properties import ImagePropertyInvalid, get_boot_images, is_true
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 GIB = 1024**3
@@ -123,7 +121,7 @@ def _translate_filter_value(name: str, value: str) -> str:
 def get_auto_disk_config(record: dict[str, Any]) -> bool | None:
     """Return the image's `auto_disk_config`, which is stored as text; None if it has none."""
     value = record.get("auto_disk_config")
-    return None if value is None else strutils.bool_from_string(value)
+    return None if value is None else is_true(value)
 
 
 def get_for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:

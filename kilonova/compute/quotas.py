@@ -105,10 +105,7 @@ def read_project_limits(connection: Connection, settings: ComputeSettings, proje
 
     A limit that the project does not set comes from the default quota class, or else from the configuration.
     """
-    effective = dict(settings.quotas)
-    effective |= quotas.get_class_limits(connection, "default")
-    effective |= quotas.get_limits(connection, project_id)
-    return effective
+    return dict(settings.quotas) | quotas.get_all_limits(connection, project_id, quota_usage.ALL_USERS)[0]
 
 
 def read_user_limits(connection: Connection, settings: ComputeSettings, ctx: Context) -> Limits:
@@ -148,10 +145,10 @@ def fit_servers(
     project, user = ctx.project_id, ctx.user_id
     used = quota_usage.lock(connection, project)
     per_server = each._asdict()
-    limits = read_project_limits(connection, settings, project)
+    project_limits, user_limits = quotas.get_all_limits(connection, project, user)
+    limits = dict(settings.quotas) | project_limits
     make_error: Callable[..., OverQuota] = partial(ServersOverQuota, project=project)
     fitting = _count_fitting(limits, used, per_server, least, most, make_error)
-    user_limits = quotas.get_user_limits(connection, project, user)
     if user_limits:
         make_error = partial(UserOverQuota, project=project, user=user)
         fitting = _count_fitting(

@@ -16,12 +16,14 @@ import logging
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Protocol
 
 from kilonova.clients.rest import Transport
 from kilonova.core import clock
+from kilonova.core.concurrency import nonblocking
 from kilonova.core.context import Context, preserved
 from kilonova.http.database_unavailable import RETRY_AFTER
 
@@ -121,7 +123,7 @@ class Auth:
     transport: carries the calls to the identity service; None uses keystonemiddleware's own sockets.
     overrides: keystonemiddleware options by name, which take precedence over the configuration.
 
-    Several services may share one instance. Nothing is imported or connected until the first token arrives.
+    Several services may share one instance. Nothing is connected until the first token arrives.
     """
 
     def __init__(
@@ -137,6 +139,11 @@ class Auth:
         self._epoch = 0  # incremented by each revocation; older validations are not cached
         self._epoch_lock = threading.Lock()
         self._validation = threading.local()
+
+    def load(self) -> None:
+        """Import and set up keystonemiddleware, so that the first request does not wait for that."""
+        with suppress(Exception):  # the first request reports wrong options
+            self._get_protocol()
 
     def invalidate(self, token: str) -> None:
         """Remove a revoked token from the caches, so that no later request is accepted with it."""
@@ -179,6 +186,7 @@ class Auth:
         if cached is not None:
             environ.update(cached)
             return None
+        nonblocking.may_block()
         outer = getattr(
             self._validation, "epoch", None
         )  # an embedded identity service may call this on the same thread

@@ -6,8 +6,8 @@ import logging
 from typing import Final
 
 from kilonova.core.errors import TryAgain
-from kilonova.sql.connectivity import format_error
 from kilonova.sql.deadlocks import is_deadlock
+from kilonova.sql.error_kinds import format_error
 from kilonova.sql.transient_errors import TransientFailure, to_try_again
 
 LOG = logging.getLogger(__name__)

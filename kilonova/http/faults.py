@@ -9,7 +9,7 @@ from kilonova.http import database_unavailable
 from kilonova.http.error_format import ErrorResponse, build_authenticate_header
 from kilonova.http.operation import AnyRequest
 from kilonova.http.versions import VersionUnsupported
-from kilonova.sql.engine import is_value_refused
+from kilonova.sql.error_kinds import is_value_refused
 
 LOG = logging.getLogger(__name__)
 

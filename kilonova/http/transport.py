@@ -7,18 +7,21 @@ from __future__ import annotations
 
 import io
 import logging
+import re
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from kilonova.clients.rest import Body, Transport, TransportError
+from kilonova.core.concurrency import nonblocking
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.environ import ErrorLogStream
 from kilonova.http.spans import traced
 from kilonova.sql import deadlocks
-from kilonova.sql.engine import in_transaction
+from kilonova.sql.open_transaction import in_transaction
 
 LOG = logging.getLogger(__name__)
 
@@ -28,6 +31,8 @@ StreamedResponse = tuple[int, dict[str, str], Iterator[bytes]]
 
 _MAX_SPOOL_MEMORY = 1 << 20  # bytes of an upload kept in memory, as an HTTP server would
 _NO_INPUT = b""
+_MAX_ORIGINS = 16  # for which a transport keeps connections
+_ORIGIN = re.compile(r"(?:\w+://)?[^/?#]*")
 
 
 def _before_call(method: str) -> None:
@@ -183,8 +188,8 @@ class SocketTransport:
         import urllib3  # imported here, because an all-in-one process needs no sockets for its own requests
 
         self._failures: tuple[type[Exception], ...] = (urllib3.exceptions.HTTPError, OSError)
-        self._pool = urllib3.PoolManager(
-            num_pools=16,
+        pools = urllib3.PoolManager(
+            num_pools=_MAX_ORIGINS,
             maxsize=pool_size,
             timeout=urllib3.Timeout(connect=connect_timeout or min(timeout, 10.0), read=timeout),
             retries=urllib3.Retry(
@@ -204,12 +209,27 @@ class SocketTransport:
             cert_file=certfile,
             key_file=keyfile,
         )
+        self._get_pool = lru_cache(maxsize=_MAX_ORIGINS)(pools.connection_from_url)
+
+    def _request(self, method: str, url: str, headers: Mapping[str, str], body: Body, *, preload: bool) -> Any:
+        """Send a request through the pool of its origin. The pool manager would parse the URL several times."""
+        nonblocking.may_block()
+        target = _ORIGIN.sub("", url, count=1)
+        return self._get_pool(url.removesuffix(target)).urlopen(
+            method,
+            target if target.startswith("/") else f"/{target}",
+            body,
+            headers,
+            redirect=False,
+            assert_same_host=False,
+            preload_content=preload,
+        )
 
     @traced
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> RawResponse:
         _before_call(method)
         try:
-            response = self._pool.request(method, url, body=body, headers=headers, redirect=False)
+            response = self._request(method, url, headers, body, preload=True)
             return response.status, _normalize_headers(response.headers.iteritems()), response.data
         except self._failures as error:
             raise TransportError(str(error)) from error
@@ -218,9 +238,7 @@ class SocketTransport:
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedResponse:
         _before_call(method)
         try:
-            response = self._pool.request(
-                method, url, body=body, headers=headers, redirect=False, preload_content=False
-            )
+            response = self._request(method, url, headers, body, preload=False)
         except self._failures as error:
             raise TransportError(str(error)) from error
         return response.status, _normalize_headers(response.headers.iteritems()), self._read(response)

@@ -8,7 +8,7 @@ from kilonova.http.app import App, HttpService
 from kilonova.http.operation_discovery import collect_operations
 from kilonova.http.policy import Policy
 from kilonova.http.request_checks import BODY_LAST
-from kilonova.placement import api
+from kilonova.placement import api, provider_batches
 from kilonova.placement.api.headers_and_schemas import add_standard_headers
 from kilonova.placement.api.requests import PlacementOp
 from kilonova.placement.error_format import PlacementErrorFormat
@@ -19,7 +19,7 @@ from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
 OPS: tuple[PlacementOp, ...] = tuple(add_standard_headers(op) for op in collect_operations(api))
-_SERVED = (*OPS, build_openapi_op(OPS))
+_SERVED = (*OPS, provider_batches.OP, build_openapi_op(OPS))
 
 
 def make_app(

@@ -8,13 +8,12 @@ from typing import Any, Final, Protocol
 import sqlalchemy as sa
 
 from kilonova.sql import statement_tracing
+from kilonova.sql.error_kinds import NODE_UNUSABLE
 from kilonova.sql.prepared_statements import PreparedStatement, StatementCache, get_statement_cache
 from kilonova.sql.upsert import build_increment
 
 POSITIONAL: Final = "format"
 """The `paramstyle` that `Connection` needs on PostgreSQL and MariaDB engines. SQLite keeps its default."""
-NODE_UNUSABLE: Final = frozenset((1047, 1290))
-"""Error codes of a MariaDB node that is out of sync with its Galera cluster, or read-only after a failover."""
 _WITH_COLUMNS = (sa.Insert, sa.Update)  # the names of their parameters are names of columns
 
 
@@ -156,21 +155,21 @@ class Connection:
         self, statement: Any, parameters: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None = None
     ) -> Result:
         """Run a statement; with a list of parameter sets, run it once for each. Raises SQLAlchemy's errors."""
-        if isinstance(parameters, Sequence):
+        if type(parameters) is not dict and isinstance(parameters, Sequence):  # the second test is slow
             if len(parameters) != 1:
                 return self._execute_many(statement, parameters)
             parameters = parameters[0]
         given = parameters or {}
-        prepared = self._statements.get(
-            statement, tuple(given) if isinstance(statement, _WITH_COLUMNS) else None, False
-        )
-        text, values = prepared.bind(given)
+        names = tuple(given) if isinstance(statement, _WITH_COLUMNS) else None
+        prepared, constants = self._statements.get(statement, names, False)
+        text, values = prepared.bind(constants, given)
         return self._run(prepared, text, values, many=False)
 
     def _execute_many(self, statement: Any, parameters: Sequence[Mapping[str, Any]]) -> Result:
         names = tuple(parameters[0]) if isinstance(statement, _WITH_COLUMNS) else None
-        prepared = self._statements.get(statement, names, True)
-        return self._run(prepared, prepared.text, [prepared.bind(each)[1] for each in parameters], many=True)
+        prepared, constants = self._statements.get(statement, names, True)
+        values = [prepared.bind(constants, each)[1] for each in parameters]
+        return self._run(prepared, prepared.text, values, many=True)
 
     def _run(self, prepared: PreparedStatement, text: str, values: list[Any], *, many: bool) -> Result:
         observer, cursor = self.observer, None
@@ -220,10 +219,6 @@ class Connection:
         except self.dialect.loaded_dbapi.Error as error:
             self._pooled.invalidate(error)
 
-    def close(self) -> None:
-        """Return the connection to the pool."""
-        self._pooled.close()
-
     def _translate_error(self, error: Any, text: str, values: Any = None, cursor: Any = None) -> BaseException:
         """Convert a driver error to SQLAlchemy's, and discard the connection if it is broken.
 
@@ -237,15 +232,3 @@ class Connection:
             text, values, error, dbapi_error, connection_invalidated=lost, dialect=self.dialect
         )
         return translated
-
-
-def connect(engine: sa.Engine, observer: Observer | None = None) -> Connection:
-    """Return a connection from the engine's pool. Raises SQLAlchemy's errors."""
-    dialect = engine.dialect
-    try:
-        return Connection(engine.raw_connection(), dialect, observer)
-    except dialect.loaded_dbapi.Error as error:
-        lost, dbapi_error = dialect.is_disconnect(error, None, None), dialect.loaded_dbapi.Error
-        raise sa.exc.DBAPIError.instance(
-            None, None, error, dbapi_error, connection_invalidated=lost, dialect=dialect
-        ) from error

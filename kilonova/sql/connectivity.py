@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import sqlite3
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,7 +12,8 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import format_error, is_unreachable
 from kilonova.sql.urls import mask_password
 
 LOG = logging.getLogger(__name__)
@@ -74,20 +74,6 @@ def probe(database: Database) -> str | None:
             raise
         return format_error(error)
     return None
-
-
-def format_error(error: BaseException) -> str:
-    """Return the driver's message as one line, without the address that psycopg puts before it."""
-    cause = getattr(error, "orig", None) or error
-    message = cause.args[-1] if cause.args and isinstance(cause.args[-1], str) else str(cause)
-    lines = [line.strip() for line in message.splitlines() if line.strip()] or [type(cause).__name__]
-    line = next((line for line in lines if "failed: " in line), lines[0])
-    return line.rpartition("failed: ")[2].rstrip(".")
-
-
-def is_database_error(error: BaseException) -> bool:
-    """Return whether SQLAlchemy or the SQLite driver raised the error."""
-    return isinstance(error, sa.exc.SQLAlchemyError | sqlite3.Error)
 
 
 @contextmanager

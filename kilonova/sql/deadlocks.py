@@ -10,9 +10,8 @@ import threading
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-import sqlalchemy as sa
-
 from kilonova.core import clock, ids
+from kilonova.sql.error_kinds import get_driver_error
 
 T = TypeVar("T")
 
@@ -30,9 +29,10 @@ _effects = _Effects()
 
 def is_deadlock(error: BaseException) -> bool:
     """Return whether the error is a deadlock or serialization failure, after which a retry may succeed."""
-    if not isinstance(error, sa.exc.DBAPIError) or error.orig is None:
+    cause = get_driver_error(error)
+    if cause is None:
         return False
-    return getattr(error.orig, "sqlstate", None) in _SQLSTATES or error.orig.args[:1] == (_MARIADB_DEADLOCK,)
+    return getattr(cause, "sqlstate", None) in _SQLSTATES or cause.args[:1] == (_MARIADB_DEADLOCK,)
 
 
 def note_effect() -> None:
@@ -49,7 +49,7 @@ def retry(work: Callable[[], T]) -> T:
     while True:
         try:
             return work()
-        except sa.exc.DBAPIError as error:
+        except Exception as error:
             attempt += 1
             if attempt == _ATTEMPTS or _effects.count != before or not is_deadlock(error):
                 raise

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.sql.connectivity import format_error
+from kilonova.sql.error_kinds import format_error
 
 LOG = logging.getLogger(__name__)
 

@@ -13,8 +13,8 @@ from sqlalchemy import event
 from sqlalchemy.engine import URL, Connection
 from sqlalchemy.pool import NullPool
 
-from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable, format_error
-from kilonova.sql.engine import is_unreachable
+from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable
+from kilonova.sql.error_kinds import format_error, is_unreachable
 from kilonova.sql.urls import create_engine, mask_password, parse
 
 _DRIVER = re.compile(r"^([a-z]+)\+\w+:")

@@ -15,8 +15,8 @@ from typing import Final
 from urllib.parse import quote
 
 from kilonova.core.errors import Conflict
-from kilonova.sql.connectivity import format_error
-from kilonova.sql.write_lock import LOCK_TIMEOUT
+from kilonova.sql.error_kinds import format_error
+from kilonova.sql.local_store import LOCK_TIMEOUT
 
 SMALL_FILE: Final = 8 * 1024**2
 """Files up to this size in bytes are fully checked at every start, which takes 5 ms per megabyte."""

@@ -8,11 +8,14 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from kilonova.core.errors import Conflict
-from kilonova.sql.connectivity import format_error
+from kilonova.sql.error_kinds import format_error
 from kilonova.sql.transient_errors import to_try_again
-from kilonova.sql.write_lock import LOCK_TIMEOUT
+
+LOCK_TIMEOUT: Final = 2.0
+"""Seconds that a write waits for a lock of another process."""
 
 # Not SQLite's `user_version`, which has the id of the cloud (`file_integrity`).
 _STORE_FORMAT = """

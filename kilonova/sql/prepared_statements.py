@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import namedtuple
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from typing import Any, Final
 
@@ -16,9 +17,11 @@ import sqlalchemy as sa
 
 Processor = Callable[[Any], Any]
 Parameters = Mapping[str, Any]
+Names = tuple[str, ...] | None
 
 _LENGTHS: Final = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 768, 1024)
 """IN list lengths that get their own SQL text. Other lists are padded to the next length with their last value."""
+_PADDING: Final = {size: next(n for n in _LENGTHS if n >= size) - size for size in range(_LENGTHS[-1])}
 _CACHE_SIZE: Final = 2048  # statements
 
 
@@ -28,7 +31,7 @@ class PreparedStatement:
     __slots__ = (
         "_callables",
         "_compiled",
-        "_constants",
+        "_defaults",
         "_dialect",
         "_layouts",
         "_lists",
@@ -41,22 +44,22 @@ class PreparedStatement:
         "text",
     )
 
-    def __init__(self, statement: Any, dialect: sa.Dialect, names: Sequence[str] | None, *, many: bool) -> None:
+    def __init__(self, statement: Any, dialect: sa.Dialect, names: Names, key: Any, *, many: bool) -> None:
         """Compile a SQLAlchemy statement to SQL text for a dialect.
 
         names: the columns that an INSERT or UPDATE sets, which are also the names of its parameters.
+        key: SQLAlchemy's cache key of the statement, or None if it has none.
         """
-        compiled: Any = statement.compile(dialect=dialect, column_keys=names, for_executemany=many)
+        compiled: Any = statement.compile(dialect=dialect, column_keys=names, for_executemany=many, cache_key=key)
         binds = {name: bind for bind, name in compiled.bind_names.items()}
         self._compiled, self.text = compiled, compiled.string
         self._names: tuple[str, ...] = tuple(compiled.positiontup or ())
-        self._constants = {name: bind.effective_value for name, bind in binds.items() if not bind.required}
+        self._defaults: dict[str, Any] = {}
         self._callables: list[tuple[str, Processor]] = []
         for column, default in _get_defaults(compiled):
             if default.is_scalar:
-                self._constants[column.key] = default.arg
+                self._defaults[column.key] = default.arg
             else:
-                self._constants.pop(column.key, None)
                 self._callables.append((column.key, default.arg))
         processors = {name: bind.type.dialect_impl(dialect).bind_processor(dialect) for name, bind in binds.items()}
         self._processors = {name: process for name, process in processors.items() if process is not None}
@@ -68,9 +71,20 @@ class PreparedStatement:
         self._row_processors: list[tuple[int, Processor]] = []
         self._row_type: Any = None
 
-    def bind(self, parameters: Parameters) -> tuple[str, list[Any]]:
+    def get_constants(self, key: Any) -> dict[str, Any]:
+        """Return the values that are built into a statement of the same structure, given its cache key."""
+        compiled = self._compiled
+        values = compiled.construct_params(
+            extracted_parameters=key and key.bindparams, escape_names=False, _check=False
+        )
+        constants = {name: values[name] for bind, name in compiled.bind_names.items() if not bind.required}
+        for name, _ in self._callables:
+            constants.pop(name, None)
+        return constants | self._defaults
+
+    def bind(self, constants: Parameters, parameters: Parameters) -> tuple[str, list[Any]]:
         """Return the text and the positional parameters. Raises StatementError when a parameter is missing."""
-        values: Parameters = {**self._constants, **parameters} if self._constants else parameters
+        values: Parameters = {**constants, **parameters} if constants else parameters
         if self._callables:
             values = {**{name: make(None) for name, make in self._callables}, **values}
         try:
@@ -89,6 +103,8 @@ class PreparedStatement:
 
     def convert_rows(self, description: Sequence[Sequence[Any]], driver_rows: Sequence[Sequence[Any]]) -> list[Any]:
         """Convert the driver's rows to named tuples of Python values. description: the cursor's `description`."""
+        if not self._types:  # plain text, whose columns may differ between databases
+            return list(map(_create_row_type(tuple(column[0] for column in description))._make, driver_rows))
         if self._row_type is None:
             self._row_processors = [
                 (index, process)
@@ -109,7 +125,7 @@ class PreparedStatement:
 
     def _bind_lists(self, values: Parameters) -> tuple[str, list[Any]]:
         lists = {name: _pad_list(values[name]) for name in self._lists}
-        lengths = tuple(len(items) for items in lists.values())
+        lengths = tuple(map(len, lists.values()))
         layout = self._layouts.get(lengths)
         if layout is None:
             layout = self._layouts[lengths] = self._build_layout(lists)
@@ -134,26 +150,46 @@ class PreparedStatement:
         return state.statement, tuple(names)
 
 
-class StatementCache:
-    """An LRU cache of the prepared statements of one dialect.
+@dataclass(frozen=True, slots=True)
+class _Structure:
+    """A statement as a dictionary key, equal for statements that differ only in their values."""
 
-    Most statements are built at import and stay cached. Statements built for a single request evict each other.
+    compared: tuple[Any, ...]
+    names: Names
+    many: bool
+    statement: Any = field(compare=False)
+    key: Any = field(compare=False)
+
+
+class StatementCache:
+    """The LRU caches of the prepared statements of one dialect.
+
+    A statement that was built once is found by its identity. One that is built for each call is found by its
+    structure, which takes longer but compiles nothing either.
+
+    get(statement, names, many): returns the prepared statement and the values that are built into `statement`.
+    compiled: the number of statements compiled so far.
     """
 
     def __init__(self, dialect: sa.Dialect) -> None:
-        def prepare(statement: Any, names: tuple[str, ...] | None, many: bool) -> PreparedStatement:
-            return PreparedStatement(statement, dialect, names, many=many)
+        self._dialect, self.compiled = dialect, 0
+        self._get_by_structure = lru_cache(maxsize=_CACHE_SIZE)(self._compile)
+        self.get = lru_cache(maxsize=_CACHE_SIZE)(self._prepare)
 
-        self._get = lru_cache(maxsize=_CACHE_SIZE)(prepare)
+    def _prepare(self, statement: Any, names: Names, many: bool) -> tuple[PreparedStatement, dict[str, Any]]:
+        key = statement._generate_cache_key()
+        if key is None:
+            prepared = self._compile(_Structure((), names, many, statement, None))
+        else:
+            compared = key.key, *(bind.required for bind in key.bindparams)
+            prepared = self._get_by_structure(_Structure(compared, names, many, statement, key))
+        return prepared, prepared.get_constants(key)
 
-    def get(self, statement: Any, names: tuple[str, ...] | None, many: bool) -> PreparedStatement:
-        """Return the prepared form of a statement. names: the parameter names of an INSERT or UPDATE."""
-        return self._get(statement, names, many)
-
-    @property
-    def misses(self) -> int:
-        """The number of cache misses so far, each of which compiled a statement."""
-        return self._get.cache_info().misses
+    def _compile(self, structure: _Structure) -> PreparedStatement:
+        self.compiled += 1
+        return PreparedStatement(
+            structure.statement, self._dialect, structure.names, structure.key, many=structure.many
+        )
 
 
 @cache
@@ -161,8 +197,9 @@ def _get_cache(dialect: _DialectKey) -> StatementCache:
     return StatementCache(dialect.value)
 
 
+@lru_cache(maxsize=64)
 def get_statement_cache(dialect: sa.Dialect) -> StatementCache:
-    """Return the statement cache for a dialect. All databases of the same kind and version share it."""
+    """Return the statement cache for a connected dialect. All databases of the same kind and version share it."""
     return _get_cache(_DialectKey(dialect))
 
 
@@ -183,8 +220,7 @@ class _DialectKey:
 
 def _pad_list(values: Any) -> list[Any]:
     items = list(values)
-    length = next((length for length in _LENGTHS if length >= len(items)), len(items))
-    return items + items[-1:] * (length - len(items))
+    return items + items[-1:] * _PADDING.get(len(items), 0)
 
 
 def _get_defaults(compiled: Any) -> list[tuple[Any, Any]]:
@@ -202,6 +238,7 @@ def _get_result_columns(statement: Any, compiled: Any) -> Sequence[Any]:
     return tuple(getattr(statement, "selected_columns", ()))
 
 
+@lru_cache(maxsize=_CACHE_SIZE)
 def _create_row_type(names: tuple[str, ...]) -> Any:
     """Create a named tuple class for rows, whose `_mapping` property is the row as a dictionary."""
     plain: Any = namedtuple("Row", names, rename=True)  # type: ignore[misc]  # the fields are known at run time only

@@ -11,10 +11,8 @@ import logging
 import sqlite3
 from typing import Final
 
-import sqlalchemy as sa
-
 from kilonova.core.errors import TryAgain
-from kilonova.sql.engine import is_unreachable
+from kilonova.sql.error_kinds import get_driver_error, is_sqlalchemy_error, is_unreachable
 
 _DISK: Final = "The disk that keeps the cloud's data is full"
 _MEMORY: Final = "There is no memory left for this request"
@@ -42,9 +40,9 @@ def to_try_again(error: BaseException) -> TryAgain | None:
 
 def is_local(error: BaseException) -> bool:
     """Return whether the error is a transient failure of this host, not of a remote server."""
-    if isinstance(error, sa.exc.DBAPIError):
-        return isinstance(error.orig, sqlite3.Error) and is_unreachable(error)
-    return not isinstance(error, sa.exc.SQLAlchemyError | TryAgain) and to_try_again(error) is not None
+    if is_sqlalchemy_error(error):
+        return isinstance(get_driver_error(error), sqlite3.Error) and is_unreachable(error)
+    return not isinstance(error, TryAgain) and to_try_again(error) is not None
 
 
 def log_failure(log: logging.Logger, error: Exception, text: str, *args: object) -> None:
@@ -66,7 +64,7 @@ def _describe(error: BaseException) -> str | None:
         return "There is no thread left for this request" if "start new thread" in str(error) else None
     if isinstance(error, sqlite3.OperationalError):
         return _describe_sqlite(error)
-    if isinstance(error, sa.exc.SQLAlchemyError) and is_unreachable(error):
+    if is_unreachable(error):
         return _describe_sqlite(getattr(error, "orig", None))
     return None
 

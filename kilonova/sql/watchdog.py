@@ -11,6 +11,7 @@ import logging
 import os
 import socket
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -30,9 +31,12 @@ PROBE_AFTER: Final = 2.0
 CONNECT_TIMEOUT: Final = 5
 """Timeout in seconds for a new connection. A server that refuses the connection does not count as hung."""
 _INTERVAL: Final = 1.0  # seconds
+_SOCKET: Final = "socket"  # key in a connection's `info`
+_Socket = tuple[int, int]  # file descriptor, inode
 
 _TIMEOUTS: Final = {
     "psycopg": ("connect_timeout",),
+    "mysqldb": ("connect_timeout",),
     "pymysql": ("connect_timeout", "read_timeout", "write_timeout"),  # the last two hold for the handshake
 }
 """Options of the drivers that limit how long it takes to connect."""
@@ -50,14 +54,19 @@ class Watchdog:
         self.hangs = False
         self._name, self._timeouts = mask_password(url), get_connect_timeouts(url)
         self._probe = create_engine(url, poolclass=NullPool, connect_args=self._timeouts)
-        self._in_use: dict[int, tuple[float, Any]] = {}  # id() of the pool's record → since when, driver's connection
+        self._in_use: dict[int, tuple[float, _Socket]] = {}  # id() of a connection's `info` → since when, its socket
+        self._periodic: list[Callable[[], None]] = []
         self._lock = threading.Lock()
         self._stopped: threading.Event | None = None
 
-    def attach(self, engine: sa.Engine) -> None:
-        """Watch an engine. Call this before other listeners use its connections."""
+    def attach(self, engine: sa.Engine, periodic: Callable[[], None]) -> None:
+        """Watch an engine. Call this before other listeners use its connections.
+
+        periodic: a function for the watchdog's thread to call every second.
+        """
+        self._periodic.append(periodic)
         event.listen(engine, "do_connect", self._connect)
-        event.listen(engine, "connect", self._lift_timeouts)
+        event.listen(engine, "connect", self._on_connect)
         event.listen(engine, "checkout", self._on_checkout)
         event.listen(engine, "checkin", self._on_checkin)
 
@@ -68,14 +77,25 @@ class Watchdog:
                 self._stopped.set()
                 self._stopped = None
 
-    # -- events of the pool ------------------------------------------------------------------------------------
-
-    def _check_not_hung(self) -> None:
+    def check_not_hung(self) -> None:
+        """Raise SQLAlchemy's TimeoutError while the server hangs."""
         if self.hangs:
             raise sa.exc.TimeoutError(f"The server of {self._name} does not answer.")
 
+    def begin_use(self, pooled: Any) -> None:
+        """Watch a connection of the pool from now on."""
+        self._in_use[id(pooled.info)] = clock.monotonic(), pooled.info[_SOCKET]
+        if self._stopped is None:
+            self._start()
+
+    def end_use(self, pooled: Any) -> None:
+        """Stop watching a connection of the pool."""
+        self._in_use.pop(id(pooled.info), None)
+
+    # -- events of the pool ------------------------------------------------------------------------------------
+
     def _connect(self, dialect: sa.Dialect, _record: Any, arguments: Any, options: dict[str, Any]) -> Any:
-        self._check_not_hung()
+        self.check_not_hung()
         began = clock.monotonic()
         try:
             return dialect.connect(*arguments, **options)
@@ -85,19 +105,18 @@ class Watchdog:
                 self._start()
             raise
 
-    def _lift_timeouts(self, connection: Any, _record: Any) -> None:
-        """Clear PyMySQL's read and write timeouts after the handshake; it has no public way to change them."""
+    def _on_connect(self, connection: Any, record: Any) -> None:
+        """Note the socket, and clear PyMySQL's read and write timeouts, which it has no public way to change."""
+        record.info[_SOCKET] = _identify_socket(connection)
         for name in self._timeouts.keys() & {"read_timeout", "write_timeout"}:
             setattr(connection, f"_{name}", None)
 
-    def _on_checkout(self, connection: Any, record: Any, _proxy: Any) -> None:
-        self._check_not_hung()
-        self._in_use[id(record)] = clock.monotonic(), connection
-        if self._stopped is None:
-            self._start()
+    def _on_checkout(self, _connection: Any, record: Any, _proxy: Any) -> None:
+        self.check_not_hung()
+        self.begin_use(record)
 
     def _on_checkin(self, _connection: Any, record: Any) -> None:
-        self._in_use.pop(id(record), None)
+        self.end_use(record)
 
     # -- the thread --------------------------------------------------------------------------------------------
 
@@ -109,6 +128,8 @@ class Watchdog:
 
     def _run(self, stopped: threading.Event) -> None:
         while not stopped.wait(_INTERVAL):
+            for function in self._periodic:
+                function()
             oldest = min((since for since, _ in list(self._in_use.values())), default=None)
             if self.hangs or (oldest is not None and clock.monotonic() - oldest > PROBE_AFTER):
                 self._check()
@@ -117,7 +138,7 @@ class Watchdog:
         self._set_hung(hangs=not self._accepts_connection())
         if self.hangs:
             for _, connection in list(self._in_use.values()):
-                _disconnect(connection)
+                _disconnect(*connection)
 
     def _set_hung(self, *, hangs: bool) -> None:
         hung, self.hangs = self.hangs, hangs
@@ -140,12 +161,21 @@ def _has_timed_out(began: float) -> bool:
     return clock.monotonic() - began > 0.9 * CONNECT_TIMEOUT
 
 
-def _disconnect(connection: Any) -> None:
+def _identify_socket(connection: Any) -> _Socket:
+    """Return a new connection's socket. mysqlclient does not tell it while another thread runs a statement."""
+    try:
+        descriptor = getattr(connection, "_sock", connection).fileno()  # PyMySQL has no fileno() of its own
+    except AttributeError:  # the URL names a driver whose connections cannot be interrupted
+        return -1, 0
+    return descriptor, os.fstat(descriptor).st_ino
+
+
+def _disconnect(descriptor: int, inode: int) -> None:
     """Shut down a connection's socket, so that the thread blocked on it gets the driver's error."""
-    with suppress(OSError, AttributeError):
-        driver_socket = getattr(connection, "_sock", None)  # PyMySQL's; the other drivers have fileno()
-        if driver_socket is not None:
-            driver_socket.shutdown(socket.SHUT_RDWR)
-        else:
-            with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
-                duplicate.shutdown(socket.SHUT_RDWR)
+    with suppress(OSError):
+        duplicate = os.dup(descriptor)
+        if os.fstat(duplicate).st_ino != inode:  # the connection was closed, and its number is in use again
+            os.close(duplicate)
+            return
+        with socket.socket(fileno=duplicate) as connection:
+            connection.shutdown(socket.SHUT_RDWR)

@@ -18,9 +18,8 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.sql.local_store import LOCK_TIMEOUT
 
-LOCK_TIMEOUT: Final = 2.0
-"""Seconds that a write waits for a lock of another process."""
 WRITE_TIMEOUT: Final = 30.0
 """Seconds that a write waits for a single write of this process; the same as for a pooled connection."""
 _RETRY_INTERVAL: Final = 0.02  # seconds between attempts to lock the file

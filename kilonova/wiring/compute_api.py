@@ -19,6 +19,7 @@ from kilonova.http.request_log import with_request_log
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.sql import denormalized_table_checks
+from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
 from kilonova.wiring.region_connections import RegionConnections, open_region
 from kilonova.wiring.webui import add_web_ui_with_keystone
@@ -49,6 +50,7 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiAp
     denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(load_compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
     auth, api = Auth(conf), shared.create_api_context()
+    load_for_requests(auth)
     watch_servers(api)
     shared.notifier.start()  # here, because other WSGI servers start no parts
     if not api.passwords:

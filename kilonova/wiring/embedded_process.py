@@ -19,6 +19,7 @@ from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import RequiredOptionMissing
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
+from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, DeferredApp, WsgiApp, mount_apps
 
 LOG = logging.getLogger(__name__)
@@ -70,6 +71,7 @@ def create_embedded_service(conf: Any) -> Cloud:
         Policy(load_compute_rules(), conf),
     )
     apps, parts = services.build(services.create_clients(), options.compute_url)
+    load_for_requests(services.auth)
     server = HttpServer(
         root, options.listen, options.listen_port, load_server_settings(conf), streamed=services.streamed
     )

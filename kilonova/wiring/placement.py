@@ -21,6 +21,7 @@ from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import RequiredOptionMissing
 from kilonova.wiring.metrics import create_meters
+from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, WsgiApp, mount_apps
 from kilonova.wiring.www_authenticate import get_auth_uri
 
@@ -41,6 +42,8 @@ def create_placement_app(conf: Any, database: Database | None = None) -> WsgiApp
         database, placement_settings(conf.placement), policy=policy, auth_uri=get_auth_uri(conf), meters=process_meters
     )
     auth: Authenticator = NoAuth() if conf.api.auth_strategy == NOAUTH else Auth(conf)
+    load_for_requests(auth)
+    app.service.api.snapshots.get_current()
     options = middleware.load_settings(conf, meters=process_meters)
     inner = middleware.build_pipeline(app, service="placement", settings=options, auth=auth, policy=policy)
     return mount_apps({"placement": inner}, lambda: True, otherwise=inner, meters=process_meters)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.baremetal import HttpBareMetal
@@ -23,8 +23,10 @@ from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import mount
 from kilonova.http.error_format import REASONS
 from kilonova.http.links import get_link_base, with_link_prefix
-from kilonova.http.server.server import HttpServer
-from kilonova.sql.engine import Database
+
+if TYPE_CHECKING:
+    from kilonova.http.server.server import HttpServer
+    from kilonova.sql.engine import Database
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 

@@ -16,7 +16,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
+from kilonova.workflows.steps.preempt import change_unless_overridden, skip_if_none_cancelled, wait_for_cancelled
 from kilonova.workflows.steps.request_guard import require_response
 
 
@@ -33,6 +33,7 @@ def change_password() -> Workflow[PasswordChange, NoState]:
                 wait_for_cancelled(),
                 NOTHING,
                 why="Waits for a workflow that an administrator has cancelled by resetting the server's state.",
+                at_once=skip_if_none_cancelled,
             ),
             Step(
                 "record",

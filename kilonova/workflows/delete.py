@@ -43,9 +43,11 @@ class DeleteState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `delete`.
 
     resized: the server's vm_state (resized or error) means that it may have an unconfirmed resize.
+    host: the host of the guest, if it was known at the start. Otherwise the note `host` has it.
     """
 
     resized: bool = False
+    host: str | None = None
 
 
 DeleteRun = Run[NoParams, DeleteState]
@@ -64,6 +66,7 @@ def delete() -> Workflow[NoParams, DeleteState]:
                 wait_for_cancelled(all_before=True),
                 NOTHING,
                 why="The workflows that the deletion has cancelled undo their steps first.",
+                at_once=find_host_at_once,
             ),
             Step(
                 "destroy",
@@ -91,7 +94,7 @@ def delete() -> Workflow[NoParams, DeleteState]:
 
 
 def _get_host(run: DeleteRun) -> str | None:
-    host: str | None = run.notes.get("host")
+    host: str | None = run.notes.get("host", run.state.host)
     return host
 
 
@@ -108,9 +111,18 @@ def _get_server(api: ApiContext, run: DeleteRun) -> Server | None:
     return servers.get(api.cells.database(run.database), run.subject)
 
 
+def find_host_at_once(api: ApiContext, run: DeleteRun) -> Done[DeleteState] | None:
+    """Finish the first step if there is no workflow to wait for, and store the host if its agent is up."""
+    if run.order.overrides != ():
+        return None
+    server = _get_server(api, run)
+    agent = api.agent_of(server.host) if server is not None and server.host else None
+    return Done(DeleteState(host=server.host) if server and agent and agent.up else None)
+
+
 def destroy(api: ApiContext, run: DeleteRun) -> Outcome[DeleteState]:
     """Have the agent destroy the guest, unless the server has no host or the agent is down."""
-    if "host" not in run.notes:
+    if _get_host(run) is None:
         server = _get_server(api, run)
         host = server.host if server is not None else None
         if host is None:
@@ -163,8 +175,10 @@ def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) ->
 
 def on_done(api: ApiContext, run: DeleteRun) -> Write:
     """Mark the server's row as deleted, and delete its block devices."""
-    with api.cells.api.write() as connection:
-        build_requests.queue_delete(connection, run.subject)
+    mapping = build_requests.get_mapping(api.cells.api, run.subject)
+    if mapping is not None and not mapping.queued_for_delete:  # the API request has usually done that
+        with api.cells.api.write() as connection:
+            build_requests.queue_delete(connection, run.subject)
 
     def write(connection: Connection) -> None:
         before = servers.read_before_change(connection, run.subject)

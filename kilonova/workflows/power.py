@@ -33,7 +33,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import guest_shares, guest_spec
-from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
+from kilonova.workflows.steps.preempt import change_unless_overridden, skip_if_none_cancelled, wait_for_cancelled
 
 PowerRun = Run[NoParams, NoState]
 
@@ -51,6 +51,7 @@ def power() -> Workflow[NoParams, NoState]:
                 wait_for_cancelled(starts=lambda run: OUTCOMES[run.order.row].starts),
                 NOTHING,
                 why="A hard reboot replaces a pause that hangs, whose command must not come after the reboot's.",
+                at_once=lambda api, run: None if OUTCOMES[run.order.row].starts else skip_if_none_cancelled(api, run),
             ),
             Step(
                 "power",

@@ -28,7 +28,7 @@ from kilonova.workflows.engine.step import (
 )
 from kilonova.workflows.moves.confirm_resize import DROP_ORIGINAL
 from kilonova.workflows.steps import agent_commands, guest_shares, guest_spec
-from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
+from kilonova.workflows.steps.preempt import change_unless_overridden, skip_if_none_cancelled, wait_for_cancelled
 from kilonova.workflows.steps.request_guard import require_response
 
 
@@ -45,6 +45,7 @@ def soft_delete() -> Workflow[NoParams, NoState]:
                 wait_for_cancelled(),
                 NOTHING,
                 why="The workflows that the deletion has cancelled undo their steps first.",
+                at_once=skip_if_none_cancelled,
             ),
             Step(
                 "stop",

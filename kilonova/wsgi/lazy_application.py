@@ -1,6 +1,7 @@
-"""A WSGI application that reads its configuration and opens its connections at the first request.
+"""A WSGI application that reads its configuration and opens its connections in each worker process.
 
-WSGI servers fork their workers after importing the application, and processes must not share connections.
+WSGI servers may fork their workers after importing the application, and processes must not share connections. So the
+application is built at import only in a worker of gunicorn or uWSGI, and otherwise at the first request.
 
 Imports are not deferred, however: the main thread does them all. The broker's library loads a second copy of
 `threading`, and any other thread that imported it could never be joined, so the worker would not exit.
@@ -11,7 +12,9 @@ from __future__ import annotations
 import importlib
 import logging
 import os
+import sys
 import threading
+import traceback
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -20,9 +23,10 @@ from typing import Any, Final
 from kilonova.conf.config_files import add_location
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
-from kilonova.core import errors, log, tracing
+from kilonova.core import errors, garbage_collection, log, tracing
+from kilonova.core.concurrency import threads
 from kilonova.http.database_unavailable import RETRY_AFTER
-from kilonova.sql.connectivity import format_error
+from kilonova.sql.error_kinds import format_error
 from kilonova.sql.transient_errors import to_try_again
 
 LOG = logging.getLogger(__name__)
@@ -31,6 +35,7 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 VARIABLE: Final = "KILONOVA_CONFIG"
 DEFAULT_FILE: Final = "/etc/kilonova/kilonova.conf"
+_LOAD_TIMEOUT: Final = 20.0  # seconds; gunicorn kills a worker that is silent for 30
 
 
 def import_bus() -> None:
@@ -40,7 +45,7 @@ def import_bus() -> None:
 
 
 class LazyApplication:
-    """A WSGI application that is built at the first request of each process.
+    """A WSGI application that is built once in each process.
 
     If building fails, the response is 503 and the next request tries again.
     build: creates the application from the loaded configuration.
@@ -51,6 +56,12 @@ class LazyApplication:
         self._name, self._build, self._application = name, build, application
         self._lock = threading.Lock()
         self._built: tuple[int, WsgiApp] | None = None
+        if _is_in_worker():
+            threads.start("load", self._try_to_load).join(_LOAD_TIMEOUT)
+
+    def _try_to_load(self) -> None:
+        with suppress(Exception):  # the first request tries again, and logs the reason
+            self._get_app()
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         try:
@@ -77,8 +88,16 @@ class LazyApplication:
         findings.log()
         tracing.setup(conf, f"kilonova-{self._name}")
         app = self._build(conf)
+        garbage_collection.tune()
         LOG.info("Process %s serves %s", os.getpid(), self._name)
         return app
+
+
+def _is_in_worker() -> bool:
+    """Return whether a worker of a WSGI server is importing the application, and so will not fork afterwards."""
+    if (uwsgi := sys.modules.get("uwsgi")) is not None:
+        return bool(uwsgi.worker_id())
+    return any(frame.f_globals.get("__name__") == "gunicorn.workers.base" for frame, _ in traceback.walk_stack(None))
 
 
 def _list_files() -> list[Path]:

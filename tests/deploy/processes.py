@@ -45,6 +45,11 @@ class Process:
         self._words += words
 
     @property
+    def is_started(self) -> bool:
+        """Whether it has ever been started."""
+        return self._process is not None
+
+    @property
     def pid(self) -> int:
         """Its id."""
         assert self._process is not None

@@ -14,13 +14,15 @@ from kilonova.core import ids
 from kilonova.sql.urls import create_engine
 
 SERVERS = {"postgresql": "KILONOVA_TEST_POSTGRESQL", "mariadb": "KILONOVA_TEST_MARIADB"}
+DRIVERS = [("postgresql", "psycopg"), ("mariadb", "pymysql"), ("mariadb", "mysqldb")]
+"""Each kind of server with each of its drivers."""
 
 
 @contextmanager
-def databases(kind: str, names: tuple[str, ...]) -> Iterator[Callable[[str], str]]:
+def databases(kind: str, names: tuple[str, ...], options: str = "") -> Iterator[Callable[[str], str]]:
     """Create a temporary database per name, and yield a function that maps a name to its URL.
 
-    Skips the test, and says why, where there is no server.
+    options: those of CREATE DATABASE. Skips the test, and says why, where there is no server.
     """
     if kind == "sqlite":
         with tempfile.TemporaryDirectory() as directory:
@@ -38,10 +40,18 @@ def databases(kind: str, names: tuple[str, ...]) -> Iterator[Callable[[str], str
             connection.execute(sa.text(statement))
 
     for name in names:
-        do(f"CREATE DATABASE {prefix}_{name}")
+        do(f"CREATE DATABASE {prefix}_{name} {options}")
     try:
         yield lambda name: server.url.set(database=f"{prefix}_{name}").render_as_string(hide_password=False)
     finally:
         for name in names:
             do(f"DROP DATABASE {prefix}_{name}{force}")
         server.dispose()
+
+
+@contextmanager
+def database_with_driver(kind: str, driver: str) -> Iterator[str]:
+    """Create a temporary database, and yield its URL with one of `DRIVERS`."""
+    with databases(kind, ("driver",)) as url:
+        scheme, separator, rest = url("driver").partition("://")
+        yield f"{scheme.partition('+')[0]}+{driver}{separator}{rest}"

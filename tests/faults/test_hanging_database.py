@@ -13,8 +13,9 @@ from sqlalchemy.engine import make_url
 
 from kilonova.core import clock
 from kilonova.sql import watchdog
-from kilonova.sql.engine import Database, is_unreachable
-from tests.deploy.temporary_databases import SERVERS, databases
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
+from tests.deploy.temporary_databases import DRIVERS, database_with_driver
 
 pytestmark = pytest.mark.full
 
@@ -65,11 +66,11 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "_INTERVAL", 0.1)
 
 
-@pytest.fixture(params=list(SERVERS))
+@pytest.fixture(params=DRIVERS, ids="-".join)
 def relayed(request: pytest.FixtureRequest) -> Iterator[tuple[Relay, Database]]:
     """A database behind a relay."""
-    with databases(request.param, ("hanging",)) as url_of:
-        url = make_url(url_of("hanging"))
+    with database_with_driver(*request.param) as text:
+        url = make_url(text)
         relay = Relay(url.host or "", url.port or 0)
         database = Database(url.set(host="127.0.0.1", port=relay.port).render_as_string(hide_password=False))
         yield relay, database
@@ -120,7 +121,7 @@ def test_statements_are_refused_while_the_server_hangs_and_work_again_after(rela
             clock.sleep(0.05)
 
 
-@pytest.mark.parametrize("kind", ["postgresql", "mysql"])
+@pytest.mark.parametrize("kind", ["postgresql", "mysql", "mysql+mysqldb"])
 def test_only_the_first_waits_for_a_server_that_never_answered(kind: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         database = Database(f"{kind}://nobody:secret@127.0.0.1:{silent.getsockname()[1]}/none")

@@ -8,6 +8,9 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 from typing import Final
+from unittest import mock
+
+import sqlalchemy as sa
 
 from kilonova.sql.connection import Connection
 from tests.databases import CloudDatabases
@@ -70,11 +73,27 @@ def _count(here: RunningCloud, request: str) -> int:
     return len(made.texts)
 
 
+def _compiles(here: RunningCloud, request: str) -> bool:
+    """Whether a request compiles SQL in its own thread."""
+    threads, compile_ = [], sa.ClauseElement.compile
+
+    def record(*arguments, **options):
+        threads.append(threading.current_thread())
+        return compile_(*arguments, **options)
+
+    with mock.patch.object(sa.ClauseElement, "compile", record):
+        _count(here, request)
+    return threading.current_thread() in threads
+
+
 def test_reading_costs_no_more_statements_than_before(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
     with start_cloud(tmp_path / "state", cloud_databases) as here:
         servers = [boot(here.admin)["id"] for _ in range(3)]
         names = {"server": servers[0], "project": here.admin.project}
+        other = {"server": servers[1]}
         # the least of several, because a cache may be empty or expire
         found = {request: min(_count(here, request.format_map(names)) for _ in range(3)) for request in MAX_COUNTS}
+        compiling = [request for request in MAX_COUNTS if _compiles(here, request.format_map(names | other))]
+    assert compiling == []
     assert {request: count for request, count in found.items() if count > MAX_COUNTS[request]} == {}
     assert found["latest /servers/detail"] == found["latest /servers/detail?limit=1"] > 0

@@ -299,7 +299,8 @@ LOCKS = {
     "volumes": "requirements/volumes.lock", "keys": "requirements/volumes.lock", "ports": "requirements/volumes.lock",
     "test": "requirements/test.lock",
     "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
-    "manila-cyborg": "requirements/manila-cyborg.lock",
+    "manila-cyborg": "requirements/manila-cyborg.lock", "mysqlclient": "requirements/mysqlclient.lock",
+    "bench": "requirements/bench.lock", "bench-nova": "requirements/bench-nova.lock",
 }  # fmt: skip
 LOCK_FILES = sorted({*LOCKS.values(), "requirements/dev.lock"})
 

@@ -163,3 +163,14 @@ def test_the_versions_have_an_upper_bound(name: str) -> None:
     lines = [*project["dependencies"], *(line for more in project["optional-dependencies"].values() for line in more)]
     (line,) = [line for line in lines if line.startswith(name + ">")]
     assert ",<" in line, f"{name} has private parts that we use: give it an upper bound"
+
+
+def test_oslo_messaging_has_the_parts_that_the_shortcuts_replace() -> None:
+    """They are used in kilonova/bus/library_shortcuts.py."""
+    from oslo_messaging import server
+    from oslo_messaging._drivers import amqpdriver, impl_rabbit, pool
+
+    assert "ACK_REQUEUE_EVERY_SECONDS_MIN" in amqpdriver.ReplyWaiter.poll.__code__.co_names
+    assert "connection_cls" in pool.ConnectionPool.create.__code__.co_names
+    assert list(inspect.signature(impl_rabbit.Connection.ensure).parameters)[:2] == ["self", "method"]
+    assert "self._work_executor = self._executor_cls(**executor_opts)" in inspect.getsource(server)

@@ -24,25 +24,23 @@ def test_a_server_that_a_rival_puts_into_the_cell_at_this_moment_goes_on(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real: Into = booting._insert_servers
-    blind: list[str] = []
+    duplicates: list[bool] = []
 
     def twice(*args: Any) -> None:
         real(*args)
         with monkeypatch.context() as patch:
-            patch.setattr(servers, "read", not_yet)
+            patch.setattr(servers, "is_duplicate", note_duplicate)
             real(*args)
 
-    read = servers.read
+    is_duplicate = servers.is_duplicate
 
-    def not_yet(connection: Any, uuid: str, *, deleted: bool = False) -> Any:
-        if uuid in blind:
-            return read(connection, uuid, deleted=deleted)
-        blind.append(uuid)  # looked before the rival had committed
-        return None
+    def note_duplicate(error: Exception) -> bool:
+        duplicates.append(is_duplicate(error))
+        return duplicates[-1]
 
     monkeypatch.setattr(booting, "_insert_servers", twice)
     alive = run_scenario(cloud, lambda cloud: boot(cloud))
-    assert blind == list(alive)
+    assert duplicates == [True]
     assert {server.vm_state for server in alive.values()} == {"active"}
     delete_all_servers(cloud)
 
@@ -82,20 +80,21 @@ def test_a_server_that_another_conductor_maps_while_it_is_put_into_cell0_is_in_o
     delete_all_servers(cloud)
 
 
-def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it(
+def test_a_server_that_is_deleted_after_its_spec_is_read_takes_no_other_with_it(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    specs = build_requests.get_specs
+    read = build_requests.get_with_specs
     first, second = boot(cloud, 2)
     gone: list[str] = []
 
-    def late(*args: Any) -> dict[str, RequestSpec]:
+    def late(*args: Any) -> Any:
+        found = read(*args)
         if not gone:
             gone.append(first)
             remove(cloud, first)
-        return specs(*args)
+        return found
 
-    monkeypatch.setattr(build_requests, "get_specs", late)
+    monkeypatch.setattr(build_requests, "get_with_specs", late)
     cloud.run()
     assert gone
     alive = assert_stable(cloud)

@@ -1,4 +1,4 @@
-"""How many SQL statements and commits each way of starting a workflow costs.
+"""How many SQL statements, commits and messages each way of starting a workflow costs.
 
 The numbers may only fall, unless a new feature needs a statement of its own.
 
@@ -11,106 +11,121 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
+from unittest import mock
 
 import pytest
 
+from kilonova.bus import codec
 from kilonova.core import ids, states
-from tests.sql_statements import recorded
+from tests.sql_statements import count_compiled, recorded
 from tests.workflows.checkpoint import restore
 from tests.workflows.scenario_runner import ScenarioRunner
 from tests.workflows.scenarios import boot
 from tests.workflows.workflow_scenarios import SCENARIOS, Scenario
 
+BARE: Final = Scenario(
+    "a server without a port",
+    states.ACTIVE,
+    start=lambda cloud, _: boot(cloud, networks="none")[0],
+    prepare=lambda _: "",
+)
 PLAIN: Final = Scenario(
     "a server with a port", states.ACTIVE, start=lambda cloud, _: boot(cloud)[0], prepare=lambda _: ""
 )
 """`create` has a volume, a user's port and a server group, too, and fails on the first host."""
 
 MAX_COUNTS: Final = {
-    "a server with a port": (111, 15),
-    "create": (327, 48),
-    "create without a host": (61, 6),
-    "build_with_accelerators": (102, 16),
-    "delete": (69, 13),
-    "delete without a host": (35, 8),
-    "os-stop": (22, 4),
-    "os-start": (34, 5),
-    "power-update-off": (23, 4),
-    "power-update-on": (35, 5),
-    "reboot-soft": (22, 4),
-    "reboot-hard": (35, 5),
-    "pause": (21, 4),
-    "unpause": (21, 4),
-    "suspend": (23, 4),
-    "resume": (22, 4),
-    "rescue": (39, 5),
-    "unrescue": (34, 5),
-    "rebuild": (76, 6),
-    "rebuild a stopped server": (76, 7),
-    "rebuild-volume": (144, 19),
-    "createImage": (43, 10),
-    "createImage-volumes": (38, 8),
-    "createBackup": (48, 12),
-    "changePassword": (23, 5),
-    "os-migrateLive": (218, 32),
-    "move_batch": (172, 23),
-    "trigger_crash_dump": (16, 3),
-    "attach-volume": (49, 9),
-    "detach-volume": (48, 7),
-    "extend-volume": (25, 4),
-    "swap-volume": (82, 12),
-    "assisted_snapshot": (12, 4),
-    "attach-interface": (38, 6),
-    "attach a port": (59, 8),
-    "attach a port with bandwidth": (83, 8),
-    "detach a port with bandwidth": (70, 9),
-    "detach-interface": (43, 8),
-    "detach a port": (38, 7),
-    "attach-share": (27, 4),
-    "detach-share": (29, 5),
-    "start with a share": (36, 6),
-    "stop with a share": (24, 5),
-    "soft-delete": (28, 6),
-    "restore": (44, 7),
-    "delete what could be restored": (67, 13),
-    "shelve": (50, 11),
-    "shelve a server on a volume": (107, 17),
-    "shelveOffload": (82, 13),
-    "unshelve-on-host": (42, 8),
-    "unshelve": (153, 22),
-    "resize": (207, 24),
-    "confirmResize": (41, 5),
-    "revertResize": (157, 20),
-    "resize on its host": (144, 18),
-    "revert on its host": (97, 14),
-    "migrate": (264, 35),
-    "confirm-after-reset": (37, 4),
-    "evacuate": (205, 24),
-    "change-cell": (73, 10),
-    "delete_volumes": (83, 14),
-    "mirror_aggregates": (35, 6),
-    "forget_host": (29, 6),
-    "follow_caching": (11, 4),
+    "a server without a port": (70, 10, 4),
+    "a server with a port": (99, 14, 6),
+    "create": (314, 48, 10),
+    "create without a host": (51, 6, 2),
+    "build_with_accelerators": (87, 14, 4),
+    "delete": (65, 10, 3),
+    "delete without a host": (33, 6, 1),
+    "os-stop": (20, 3, 3),
+    "os-start": (33, 5, 3),
+    "power-update-off": (21, 3, 3),
+    "power-update-on": (34, 5, 3),
+    "reboot-soft": (20, 3, 3),
+    "reboot-hard": (34, 5, 3),
+    "pause": (19, 3, 3),
+    "unpause": (19, 3, 3),
+    "suspend": (21, 3, 3),
+    "resume": (20, 3, 3),
+    "rescue": (38, 5, 3),
+    "unrescue": (33, 5, 3),
+    "rebuild": (72, 6, 4),
+    "rebuild a stopped server": (72, 7, 6),
+    "rebuild-volume": (140, 19, 7),
+    "createImage": (42, 10, 3),
+    "createImage-volumes": (38, 8, 3),
+    "createBackup": (47, 12, 3),
+    "changePassword": (21, 4, 2),
+    "os-migrateLive": (218, 32, 15),
+    "move_batch": (172, 23, 17),
+    "trigger_crash_dump": (16, 3, 3),
+    "attach-volume": (49, 9, 4),
+    "detach-volume": (48, 7, 3),
+    "extend-volume": (25, 4, 2),
+    "swap-volume": (82, 12, 4),
+    "assisted_snapshot": (12, 4, 3),
+    "attach-interface": (38, 6, 3),
+    "attach a port": (59, 8, 3),
+    "attach a port with bandwidth": (83, 8, 3),
+    "detach a port with bandwidth": (70, 9, 3),
+    "detach-interface": (43, 8, 3),
+    "detach a port": (38, 7, 3),
+    "attach-share": (27, 4, 2),
+    "detach-share": (29, 5, 3),
+    "start with a share": (35, 6, 3),
+    "stop with a share": (22, 4, 3),
+    "soft-delete": (25, 5, 3),
+    "restore": (41, 7, 3),
+    "delete what could be restored": (63, 10, 3),
+    "shelve": (50, 11, 5),
+    "shelve a server on a volume": (107, 17, 6),
+    "shelveOffload": (82, 13, 3),
+    "unshelve-on-host": (42, 8, 3),
+    "unshelve": (153, 22, 7),
+    "resize": (204, 24, 9),
+    "confirmResize": (41, 5, 3),
+    "revertResize": (155, 20, 10),
+    "resize on its host": (141, 18, 8),
+    "revert on its host": (95, 14, 9),
+    "migrate": (264, 35, 14),
+    "confirm-after-reset": (37, 4, 3),
+    "evacuate": (205, 24, 9),
+    "change-cell": (73, 10, 1),
+    "delete_volumes": (77, 14, 2),
+    "mirror_aggregates": (35, 6, 2),
+    "forget_host": (29, 6, 2),
+    "follow_caching": (11, 4, 1),
 }
-"""(statements, commits) of each scenario. Write the new numbers here when they have fallen."""
+"""(statements, commits, messages) of each scenario. Write the new numbers here when they have fallen."""
 
 
-@pytest.mark.parametrize("scenario", [PLAIN, *SCENARIOS], ids=lambda scenario: scenario.name)
+@pytest.mark.parametrize("scenario", [BARE, PLAIN, *SCENARIOS], ids=lambda scenario: scenario.name)
 def test_a_scenario_costs_no_more_statements_than_before(walk: ScenarioRunner, scenario: Scenario) -> None:
-    verbs = [verb for text in _statements(walk, scenario) for verb in text.split()[:1]]
+    _run(walk, scenario)
+    compiled = count_compiled(*walk.cloud.files.values())
+    texts, messages = _run(walk, scenario)
+    verbs = [verb for text in texts for verb in text.split()[:1]]
     commits = verbs.count("COMMIT")
-    assert (len(verbs) - commits, commits) == MAX_COUNTS[scenario.name], "see MAX_COUNTS"
+    assert (len(verbs) - commits, commits, messages) == MAX_COUNTS[scenario.name], "see MAX_COUNTS"
+    assert count_compiled(*walk.cloud.files.values()) == compiled, "the second run has compiled SQL"
 
 
-def _statements(walk: ScenarioRunner, scenario: Scenario) -> list[str]:
+def _run(walk: ScenarioRunner, scenario: Scenario) -> tuple[list[str], int]:
+    """Run a scenario, and return its statements and the number of its RPC requests."""
     checkpoint, server = walk.begin(scenario)
     cloud = walk.cloud
     restore(cloud, checkpoint)
     texts: list[str] = []
+    send = mock.Mock(wraps=codec.encode_request)
 
     @contextmanager
     def counted() -> Iterator[None]:
-        with recorded(*cloud.files.values()) as made:
+        with recorded(*cloud.files.values()) as made, mock.patch.object(codec, "encode_request", send):
             yield
         texts.extend(made.texts)
 
@@ -130,4 +145,4 @@ def _statements(walk: ScenarioRunner, scenario: Scenario) -> list[str]:
     finally:
         ids.seed(None)
         del pool.run
-    return texts
+    return texts, send.call_count

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from oslo_utils import strutils
-
 from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_view import build_links
 from kilonova.compute import flavors
@@ -140,6 +138,8 @@ def _parse_filter(req: ComputeRequest) -> FlavorFilter:
     query = req.query
     public: bool | None = True
     if req.ctx.is_admin and "is_public" in query:
+        from oslo_utils import strutils  # imported late, because it compiles hundreds of regular expressions
+
         word = query["is_public"]
         try:
             public = None if word.lower() == "none" else strutils.bool_from_string(word, strict=True)
@@ -248,7 +248,7 @@ _ACCESS_RESPONSE = wrap("flavor_access", Arr(whole(flavor_id=TEXT, tenant_id=TEX
 _TENANT = Obj(Field("tenant", Str(1, 255), required=True))
 
 OPS: Final = (
-    Op("GET", "/flavors", index, query=LIST, errors=(400,), response=page("flavors", FLAVOR.type("basic"))),
+    Op("GET", "/flavors", index, query=LIST, errors=(400,), response=page("flavors", FLAVOR.type("basic")), short=True),
     Op(
         "POST", "/flavors", create, policy=_MANAGE_RULE + "create", also=(_EXTRA_SPECS_RULE,), body=CREATE,
         errors=(400, 409),
@@ -256,11 +256,11 @@ OPS: Final = (
     ),
     Op(
         "GET", "/flavors/detail", detail, also=(_EXTRA_SPECS_RULE,), query=LIST, errors=(400,),
-        response=page("flavors", FLAVOR.type()),
+        response=page("flavors", FLAVOR.type()), short=True,
     ),
     Op(
         "GET", "/flavors/{id}", show, also=(_EXTRA_SPECS_RULE,), target=find_flavor, query=NO_QUERY, errors=(404,),
-        response=_RESPONSE,
+        response=_RESPONSE, short=True,
     ),
     Op(
         "PUT", "/flavors/{id}", update, policy=_MANAGE_RULE + "update", policy_first=True, also=(_EXTRA_SPECS_RULE,),

@@ -44,7 +44,7 @@ from kilonova.conf.all_in_one import (
     Secrets,
 )
 from kilonova.conf.errors import ConfigError
-from kilonova.core import clock, errors, ids, log
+from kilonova.core import clock, errors, garbage_collection, ids, log
 from kilonova.core.concurrency import run_token, threads
 from kilonova.http.server.sockets import get_systemd_port
 
@@ -266,7 +266,7 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
     try:
         with _translate_start_errors(settings), log.copy_records(notices):
             threads.guard_start_up(cloud.start)
-            _tune_garbage_collection()
+            garbage_collection.tune()
             authority = settings.certificate.authority if settings.certificate else None
             write_client_files(directory.path, cloud.base_url, settings.secrets, authority, settings.project)
             process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
@@ -305,7 +305,7 @@ def _translate_start_errors(settings: AllInOneSettings) -> Iterator[None]:
 
     Raises ConfigurationInvalid, AddressInUse or StartFailed.
     """
-    from kilonova.sql.connectivity import format_error, is_database_error
+    from kilonova.sql.error_kinds import format_error, is_database_error
     from kilonova.sql.transient_errors import to_try_again
 
     try:
@@ -326,17 +326,6 @@ def _translate_start_errors(settings: AllInOneSettings) -> Iterator[None]:
         exhausted = isinstance(error, MemoryError | RuntimeError | ImportError)
         reason = "the system is out of memory or threads" if exhausted else f"{format_error(error).lower()}{name}"
         raise StartFailed(path=str(settings.state_dir), reason=reason) from error
-
-
-def _tune_garbage_collection() -> None:
-    """Exclude objects created during start-up from garbage collection, and collect less often.
-
-    Reference counts free nearly all objects of a request. With Python's defaults, the search for cycles takes a
-    twentieth of the time of a busy cloud, and pauses it.
-    """
-    gc.freeze()
-    gc.set_threshold(20_000, 20, 20)
-    gc.enable()
 
 
 def _build(settings: AllInOneSettings) -> Cloud:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kilonova.cmd.support.signals import SignalEvent
-from kilonova.core import errors
+from kilonova.core import errors, garbage_collection
 from kilonova.core.concurrency import threads
 
 if TYPE_CHECKING:
@@ -109,6 +109,7 @@ def serve(
     service = _start_with_retries(name, conf, build, stopped)
     if service is None:
         return 0
+    garbage_collection.tune()
     if reloads := [reload for reload in (*(on_hangup or ()), service.reload) if reload is not None]:
         threads.start("reload", partial(run_reload_loop, partial(_call_all, reloads), reload_requested))
     try:
@@ -158,9 +159,8 @@ def _start_with_retries(name: str, conf: Any, build: Callable[[Any], Cloud], sto
     fails during the start.
     """
     from kilonova.conf.load import ConfigError
-    from kilonova.sql.connectivity import format_error
     from kilonova.sql.deadlocks import is_deadlock
-    from kilonova.sql.engine import is_unreachable
+    from kilonova.sql.error_kinds import format_error, is_unreachable
 
     while not stopped.is_set():
         try:

@@ -232,6 +232,8 @@ def check_limits(
     api: ApiContext, ctx: Context, metadata: Mapping[str, str], personality: Sequence[dict[str, str]]
 ) -> None:
     """Check the quotas of metadata and injected files. Raises MetadataOverQuota and FilesOverQuota."""
+    if not metadata and not personality:
+        return
     limits = quotas.get_caller_limits(api, ctx)
     if 0 <= limits["metadata_items"] < len(metadata):
         raise MetadataOverQuota(limit=limits["metadata_items"])

@@ -46,7 +46,7 @@ def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = 
         if mapping is None or mapping.cell_uuid is None:
             raise ServerNotFound(server=found.server.uuid)
         cell = mapping.cell_uuid
-    _delete_in_cell(api, ctx, found.server.uuid, cell, forced)
+    _delete_in_cell(api, ctx, found.server.uuid, cell, forced, found.server if found.cell else None)
 
 
 def _cancel_build(api: ApiContext, ctx: Context, server: Server, devices: Iterable[BlockDevice]) -> bool:
@@ -63,9 +63,10 @@ def _cancel_build(api: ApiContext, ctx: Context, server: Server, devices: Iterab
     return True
 
 
-def _delete_in_cell(api: ApiContext, ctx: Context, uuid: str, cell: str, forced: bool) -> None:
+def _delete_in_cell(api: ApiContext, ctx: Context, uuid: str, cell: str, forced: bool, known: Server | None) -> None:
+    """Start the deletion of a server in a cell. known: its row, if this request has read it already."""
     for _ in range(_MAX_ATTEMPTS):
-        server = servers.get(api.cells.database(cell), uuid)
+        server, known = known or servers.get(api.cells.database(cell), uuid), None
         if server is not None and server.task_state == states.CHANGING_CELL:
             actions.check(api, _DELETE, server, ctx)
             _release_quota(api, uuid)  # the workflow `change_cell` deletes such a server when the new cell has it

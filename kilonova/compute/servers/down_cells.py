@@ -18,7 +18,7 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests
 from kilonova.db.queries.build_requests import Mapping
-from kilonova.sql.connectivity import format_error
+from kilonova.sql.error_kinds import format_error
 
 LOG = logging.getLogger(__name__)
 

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
-
-from cryptography.fernet import Fernet, InvalidToken  # not at the first use, when no file descriptor may be left
+from typing import TYPE_CHECKING
 
 from kilonova.core.errors import Invalid, KilonovaError, Unsupported
+
+if TYPE_CHECKING:
+    from cryptography.fernet import Fernet
 
 
 class KeyUnusable(Invalid):
@@ -66,6 +68,8 @@ class PasswordCipher:
     def open(self, sealed: str) -> str:
         """Decrypt a password. Raises PasswordUnreadable."""
         for cipher in self._ciphers:
+            from cryptography.fernet import InvalidToken
+
             try:
                 return cipher.decrypt(sealed).decode()
             except InvalidToken:
@@ -75,6 +79,8 @@ class PasswordCipher:
 
 def _make_cipher(key: str, number: int) -> Fernet:
     """Create the cipher for a key in either base64 alphabet. Raises KeyUnusable."""
+    from cryptography.fernet import Fernet  # imported at start-up, but only by the processes that use keys
+
     try:
         secret = base64.b64decode(key.replace("-", "+").replace("_", "/"))
         return Fernet(base64.urlsafe_b64encode(secret))  # from cryptography 51 on, it accepts only this alphabet

@@ -12,14 +12,20 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Final, TypeVar
 
 from kilonova.core import clock
+from kilonova.core.concurrency import nonblocking
+
+T = TypeVar("T")
 
 MAX_HOLD_SECONDS: Final = 0.05
 """Seconds after which a waiting thread takes the token from its holder."""
+
+_TIME_SLICE: Final = 0.005
+"""Seconds for which a long task keeps the token. A switch of threads costs about as much as a short task."""
 
 _Waiter = threading.Lock
 """Each request for the token is a lock on which its thread waits. The lock is released to grant the token."""
@@ -65,9 +71,27 @@ def hold() -> Iterator[None]:
         _hand_over()
 
 
+def run_if_free(work: Callable[[], T]) -> T:
+    """Call a function with the run token, and without waiting for anything.
+
+    Raises WouldBlock if the token is disabled or taken, or if the function would wait (see `nonblocking`).
+    """
+    global _current, _granted_at
+    with _guard:
+        if not _enabled or _current is not None:
+            raise nonblocking.WouldBlock
+        _local.turn = _current = _Waiter()
+        _granted_at = clock.monotonic()
+    try:
+        return nonblocking.attempt(work)
+    finally:
+        _hand_over()
+
+
 @contextmanager
 def release() -> Iterator[None]:
     """Let other threads work during the block, by releasing the run token. Use it around blocking waits."""
+    nonblocking.may_block()
     if getattr(_local, "turn", None) is None:
         yield
         return
@@ -80,7 +104,7 @@ def release() -> Iterator[None]:
 
 def yield_to_waiters() -> None:
     """Let waiting threads work by passing on the run token, then take it back. Call it during long tasks."""
-    if _waiting and getattr(_local, "turn", None) is not None:
+    if _waiting and getattr(_local, "turn", None) is not None and clock.monotonic() - _granted_at > _TIME_SLICE:
         _hand_over()
         _local.turn = _acquire()
 

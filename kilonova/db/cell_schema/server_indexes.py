@@ -11,7 +11,8 @@ better ones.
 
 from __future__ import annotations
 
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 import sqlalchemy as sa
 
@@ -33,11 +34,18 @@ _WITH_PARTIAL: Final = ("sqlite", "postgresql")
 _WITHOUT_PARTIAL: Final = ("mysql", "mariadb")
 
 
+def _set_postgresql_condition(where: Any, index: sa.Index, connection: Any, **_: Any) -> None:
+    if connection.dialect.name == "postgresql":
+        index.dialect_options["postgresql"]["where"] = where
+
+
 def _add_index(name: str, column: str, where: sa.ColumnElement[bool] | None) -> None:
     """Add a partial index (SQLite, PostgreSQL) or, if `where` is None, a full index (MySQL, MariaDB)."""
     key_columns = (column, "created_at", "id", "project_id")
     columns = dict.fromkeys(("deleted", *key_columns) if where is None else (*key_columns, "deleted"))
-    index = sa.Index(name, *[instances.c[key] for key in columns], sqlite_where=where, postgresql_where=where)
+    index = sa.Index(name, *[instances.c[key] for key in columns], sqlite_where=where)
+    # As an argument of the index, the option would make every process import SQLAlchemy's PostgreSQL dialect.
+    sa.event.listen(index, "before_create", partial(_set_postgresql_condition, where))
     restrict_to_dialects(index, _WITHOUT_PARTIAL if where is None else _WITH_PARTIAL)
 
 

@@ -94,8 +94,8 @@ _DROP_OLDER = sa.delete(instance_actions).where(
 _EVENTS = sa.select(instance_actions_events).where(_E.action_id == sa.bindparam("b_id")).order_by(_E.id.desc())
 
 
-def start(connection: Connection, server: str, action: str, ctx: Context) -> None:
-    """Record the start of an action."""
+def start(connection: Connection, server: str, action: str, ctx: Context, *, first: bool = False) -> None:
+    """Record the start of an action. first: the server is new, so it has no old actions to delete."""
     now = clock.utcnow()
     _insert(
         connection,
@@ -108,6 +108,7 @@ def start(connection: Connection, server: str, action: str, ctx: Context) -> Non
             "start_time": now,
             "created_at": now,
         },
+        prune=not first,
     )
 
 
@@ -135,10 +136,10 @@ def record_finished(connection: Connection, server: str, action: str, ctx: Conte
     )
 
 
-def _insert(connection: Connection, row: dict[str, Any]) -> None:
+def _insert(connection: Connection, row: dict[str, Any], *, prune: bool = True) -> None:
     """Insert an action, and delete the server's oldest actions beyond MAX_PER_SERVER."""
     connection.execute(_INSERT, row)
-    oldest = connection.execute(_OLDEST_TO_KEEP, {"b_uuid": row["instance_uuid"]}).scalar()
+    oldest = connection.execute(_OLDEST_TO_KEEP, {"b_uuid": row["instance_uuid"]}).scalar() if prune else None
     if oldest is not None:
         connection.execute(_DROP_OLDER, {"b_uuid": row["instance_uuid"], "b_oldest": oldest})
 

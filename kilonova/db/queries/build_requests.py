@@ -41,6 +41,7 @@ _NOT_DELETED = sa.select(_M.instance_uuid).where(
 )
 _REQUEST = sa.select(build_requests).where(_B.instance_uuid == sa.bindparam("b_uuid"))
 _REQUESTS = sa.select(build_requests).where(_B.instance_uuid.in_(sa.bindparam("b_uuids", expanding=True)))
+_WITH_SPECS = _REQUESTS.add_columns(_S.spec).join(request_specs, _S.instance_uuid == _B.instance_uuid)
 _PENDING = sa.select(build_requests).order_by(_B.id.desc())
 _PENDING_OF = _PENDING.where(_B.project_id == sa.bindparam("b_project"))
 _SPECS = sa.select(_S.instance_uuid, _S.spec).where(_S.instance_uuid.in_(sa.bindparam("b_uuids", expanding=True)))
@@ -225,6 +226,15 @@ def get_many(database: Database, uuids: Sequence[str]) -> dict[str, BuildRequest
         return {
             row.instance_uuid: _to_build_request(row) for row in connection.execute(_REQUESTS, {"b_uuids": list(uuids)})
         }
+
+
+def get_with_specs(database: Database, uuids: Sequence[str]) -> tuple[dict[str, BuildRequest], dict[str, RequestSpec]]:
+    """Return the build requests of servers by uuid, and the request specs of the same servers."""
+    with database.read() as connection:
+        rows = connection.execute(_WITH_SPECS, {"b_uuids": list(uuids)}).all()
+    decoded = {text: msgspec.json.decode(text, type=RequestSpec) for text in {row.spec for row in rows}}
+    requests = {row.instance_uuid: _to_build_request(row) for row in rows}
+    return requests, {row.instance_uuid: decoded[row.spec] for row in rows}
 
 
 def list_pending(database: Database, project_id: str | None) -> list[BuildRequest]:

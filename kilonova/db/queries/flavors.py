@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 import sqlalchemy as sa
@@ -15,8 +16,13 @@ from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
 _F, _S, _P = flavors.c, flavor_extra_specs.c, flavor_projects.c
+_ABOVE_ALL_SIZES = 2**31
 
-_BY_FLAVORID = sa.select(flavors).where(_F.flavorid == sa.bindparam("b_id"))
+_BY_FLAVORID = (
+    sa.select(flavors, _S.key, _S.value)
+    .outerjoin(flavor_extra_specs, _S.flavor_id == _F.id)
+    .where(_F.flavorid == sa.bindparam("b_id"))
+)
 _SPECS = sa.select(_S.flavor_id, _S.key, _S.value).where(_S.flavor_id.in_(sa.bindparam("b_ids", expanding=True)))
 _PROJECTS = sa.select(_P.project_id).where(_P.flavor_id == sa.bindparam("b_id")).order_by(_P.id)
 _ANY = sa.select(_F.id).limit(1)
@@ -64,8 +70,8 @@ def from_row(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
 
 def read(connection: Connection, flavorid: str) -> FlavorSpec | None:
     """Return a flavor by its public id (`flavorid`), or None, on an open connection."""
-    row = connection.execute(_BY_FLAVORID, {"b_id": flavorid}).first()
-    return None if row is None else from_row(row, _read_extra_specs(connection, [row.id]).get(row.id, {}))
+    rows = connection.execute(_BY_FLAVORID, {"b_id": flavorid}).all()
+    return from_row(rows[0], {row.key: row.value for row in rows if row.key is not None}) if rows else None
 
 
 def get(database: Database, flavorid: str) -> FlavorSpec | None:
@@ -103,32 +109,33 @@ class FlavorFilter:
     descending: bool = False
 
 
+@cache
+def _build_list(public: bool | None, disabled: bool | None, sort: str, descending: bool) -> sa.Select[Any]:
+    conditions: list[Any] = [
+        _F.memory_mb >= sa.bindparam("b_ram", type_=sa.BigInteger),
+        _F.root_gb >= sa.bindparam("b_disk", type_=sa.BigInteger),
+    ]
+    if public is not None:
+        granted = sa.exists().where(_P.flavor_id == _F.id, _P.project_id == sa.bindparam("b_project"))
+        conditions.append(sa.or_(_F.is_public == (sa.true() if public else sa.false()), granted))
+    if disabled is not None:
+        conditions.append(_F.disabled == (sa.true() if disabled else sa.false()))
+    # The marker's row gives the position in the database's order.
+    statement = sa.select(flavors).where(sa.or_(sa.and_(*conditions), _F.id == sa.bindparam("b_marker")))
+    return statement.order_by(_F[sort].desc() if descending else _F[sort].asc(), _F.id)
+
+
 def list_page(database: Database, filters: FlavorFilter, limit: int, marker: FlavorSpec | None) -> list[FlavorSpec]:
     """Return up to `limit` matching flavors after the marker, which need not match.
 
     Ties in the sort key are ordered by id.
     """
-    conditions: list[Any] = []
-    if filters.public is not None:
-        public: Any = _F.is_public == (sa.true() if filters.public else sa.false())
-        if filters.project is not None:
-            granted = sa.exists().where(sa.and_(_P.flavor_id == _F.id, _P.project_id == filters.project))
-            public = sa.or_(public, granted)
-        conditions.append(public)
-    if filters.disabled is not None:
-        conditions.append(_F.disabled == (sa.true() if filters.disabled else sa.false()))
-    for size, least in ((_F.memory_mb, filters.min_ram), (_F.root_gb, filters.min_disk)):
-        if least is not None:  # PostgreSQL refuses to compare with a number beyond the column's 32 bits
-            conditions.append(size >= max(least, 0) if least < 2**31 else sa.false())
     matches = None if filters.name is None else regex.compile_matcher(filters.name)
-    selected = sa.and_(sa.true(), *conditions)
-    if marker is not None:  # its row gives the position in the database's order
-        selected = sa.or_(selected, _F.id == marker.id)
-    column = flavors.c[filters.sort]
-    statement = sa.select(flavors).where(selected)
-    statement = statement.order_by(column.desc() if filters.descending else column.asc(), _F.id)
+    statement = _build_list(filters.public, filters.disabled, filters.sort, filters.descending)
+    ram, disk = (min(max(least or 0, 0), _ABOVE_ALL_SIZES) for least in (filters.min_ram, filters.min_disk))
+    values = {"b_ram": ram, "b_disk": disk, "b_project": filters.project, "b_marker": marker and marker.id}
     with database.read() as connection:
-        rows = connection.execute(statement).all()
+        rows = connection.execute(statement, values).all()
         if marker is not None:
             at = next((index for index, row in enumerate(rows) if row.id == marker.id), len(rows))
             rows = rows[at + 1 :]

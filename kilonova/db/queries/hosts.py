@@ -19,7 +19,8 @@ from kilonova.core.errors import Conflict
 from kilonova.db.api_schema import host_mappings
 from kilonova.db.cell_schema import agents, compute_nodes, services
 from kilonova.sql.connection import Connection
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
 
 COMPUTE: Final = "nova-compute"
 _NEW_DISABLED_REASON: Final = "New compute services are disabled by the option enable_new_services."

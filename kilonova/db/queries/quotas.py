@@ -23,6 +23,8 @@ _USER_LIMITS = sa.select(project_user_quotas.c.resource, project_user_quotas.c.h
 _CLASS_LIMITS = sa.select(quota_classes.c.resource, quota_classes.c.hard_limit).where(
     quota_classes.c.class_name == sa.bindparam("b_class")
 )
+_LEVELS = (_CLASS_LIMITS, _LIMITS, _USER_LIMITS)
+_ALL_LIMITS = sa.union_all(*(limits.add_columns(sa.literal_column(str(n))) for n, limits in enumerate(_LEVELS)))
 _LOCK_ROW = {"project_id": sa.bindparam("b_project"), "taken": 1}
 
 
@@ -65,6 +67,13 @@ def get_user_limits(connection: Connection, project_id: str, user_id: str) -> di
 def get_class_limits(connection: Connection, name: str) -> dict[str, int]:
     """Return the limits of a quota class. The class `default` applies to projects without their own limits."""
     return _to_dict(connection.execute(_CLASS_LIMITS, {"b_class": name}))
+
+
+def get_all_limits(connection: Connection, project_id: str, user_id: str) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the limits of a project, including those of the class `default`, and the limits set for a user in it."""
+    rows = connection.execute(_ALL_LIMITS, {"b_class": "default", "b_project": project_id, "b_user": user_id})
+    of_class, of_project, of_user = (_to_dict(row for row in rows if row[2] == n) for n in range(len(_LEVELS)))
+    return of_class | of_project, of_user
 
 
 def _to_dict(rows: Any) -> dict[str, int]:

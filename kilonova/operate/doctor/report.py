@@ -10,7 +10,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.operate.placement.status import Result
-from kilonova.sql import connectivity
+from kilonova.sql import error_kinds
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +90,6 @@ def format_error(error: Exception) -> str:
     """Format an exception as the detail text of a failed health check."""
     if isinstance(error, KilonovaError):
         return error.text
-    if connectivity.is_database_error(error):
-        return connectivity.format_error(error)
+    if error_kinds.is_database_error(error):
+        return error_kinds.format_error(error)
     return str(error) if isinstance(error, ConfigError) else f"{type(error).__name__}: {error}"

@@ -17,7 +17,7 @@ from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
-from kilonova.bus import notifications
+from kilonova.bus import calls, notifications
 from kilonova.bus.in_process import LocalBus
 from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import Cells
@@ -125,7 +125,8 @@ def assemble(
     cipher = PasswordCipher((*conf.password_keys, settings.secrets.password_key))
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
-    api, cell1, directory = _create_api_context(conf, dbs, clients, cipher, LocalBus(in_order))
+    bus = LocalBus(in_order) if in_order else LocalBus(inline=(calls.wake_workflow, calls.command_report))
+    api, cell1, directory = _create_api_context(conf, dbs, clients, cipher, bus)
     if settings.cloud_file is None or settings.cloud_file.declared.defaults:
         bootstrap_flavors(api.cells.api)
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")

@@ -18,6 +18,7 @@ from kilonova.core.concurrency import threads
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connectivity, file_integrity
 from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import format_error
 from kilonova.sql.file_integrity import DatabaseFileDamaged
 from kilonova.sql.urls import mask_password, parse
 from kilonova.wiring.standalone import database_templates
@@ -111,7 +112,7 @@ class Databases:
             try:
                 os.scandir(path).close()
             except OSError as error:
-                raise DirectoryUnusable(path=str(path), reason=connectivity.format_error(error).lower()) from error
+                raise DirectoryUnusable(path=str(path), reason=format_error(error).lower()) from error
             if not os.access(path, os.W_OK | os.X_OK):
                 raise DirectoryUnusable(path=str(path), reason="permission denied")
             free = shutil.disk_usage(path).free

@@ -27,7 +27,7 @@ from kilonova.http.request_pausing import Gate
 from kilonova.lab.reset_and_snapshot_protocols import CloudControls, CloudManager
 from kilonova.lab.seeded_requests import SeededRequestMiddleware
 from kilonova.lab.snapshot_files import CloudSnapshot, StateFiles
-from kilonova.sql.connectivity import format_error
+from kilonova.sql.error_kinds import format_error
 from kilonova.wiring.process_components import WsgiApp, send_error
 from kilonova.wiring.standalone.all_in_one import Assembly, assemble
 from kilonova.wiring.standalone.databases import Databases

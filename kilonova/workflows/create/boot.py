@@ -120,17 +120,14 @@ def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
     if not run.order.answered:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
-    pending = request_queries.get_many(api.cells.api, uuids)
+    pending, specs = request_queries.get_with_specs(api.cells.api, uuids)
     placed = _find_in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
         _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
     unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
     if not unplaced:
         return Done(BootState(placed))
-    specs = request_queries.get_specs(api.cells.api, unplaced[:1]) or request_queries.get_specs(api.cells.api, unplaced)
-    if not specs:  # all servers were deleted meanwhile
-        return Done(BootState(placed))
-    spec = next(iter(specs.values()))
+    spec = specs[unplaced[0]]
     if spec.group is not None:
         spec = msgspec.structs.replace(spec, group=_add_member_hosts(api, spec.group))
     request = SelectDestinations(msgspec.structs.replace(spec, num_instances=len(unplaced)), tuple(unplaced))
@@ -191,11 +188,10 @@ def _add_member_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
 def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     """Move every server to its host's cell, or to cell0 when it has no host. Servers deleted meanwhile are removed."""
     selections, fault = run.state.selections, run.state.fault
-    pending = request_queries.get_many(api.cells.api, run.params.servers)
-    specs = request_queries.get_specs(api.cells.api, list(pending))
+    pending, specs = request_queries.get_with_specs(api.cells.api, run.params.servers)
     by_cell: dict[str, list[request_queries.BuildRequest]] = {}
     for uuid, request in pending.items():
-        if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
+        if uuid in selections or fault is not None:
             by_cell.setdefault(_get_cell(selections.get(uuid)), []).append(request)
     for request in by_cell.get(CELL0, ()):
         boot_volumes.release_volumes(api, run.ctx, request.server, request.devices)
@@ -235,10 +231,10 @@ def _insert_servers(
         if request.server.uuid in selections
     }
 
-    def insert(connection: Connection) -> None:
+    def insert(connection: Connection, *, may_exist: bool) -> None:
         for request in build_requests:
             uuid = request.server.uuid
-            if servers.read(connection, uuid, deleted=True) is not None:
+            if may_exist and servers.read(connection, uuid, deleted=True) is not None:
                 continue
             if uuid not in selections:
                 _insert_failed(api, connection, run.ctx, request, fault or {})
@@ -256,20 +252,20 @@ def _insert_servers(
             servers.insert(connection, server, request.extra, request.tags)
             block_devices.insert(connection, uuid, request.devices)
             server_changes.send_update(api, connection, server, server, source="conductor")
-            actions.start(connection, uuid, "create", run.ctx)
+            actions.start(connection, uuid, "create", run.ctx, first=True)
             volumes = bool(block_device_volumes.select_volume_devices(request.devices))
             row = _create_build_workflow(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
             journal.insert(connection, tables, row, held=True)
 
     try:
         with database.write() as connection:
-            insert(connection)
+            insert(connection, may_exist=run.epoch > 1 or run.tries > 0)
     except Exception as error:
         if not servers.is_duplicate(error):
             raise
         # A conductor that has lost the workflow without knowing it has inserted some of them: insert the others.
         with database.write() as connection:
-            insert(connection)
+            insert(connection, may_exist=True)
 
 
 def _create_build_workflow(
@@ -351,23 +347,17 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
     Returns the servers that are now mapped to their selected cell. A server is missing from the result if it was
     deleted, or if another conductor mapped it to a different cell.
     """
-    uuids = run.params.servers
+    cells = {uuid: _get_cell(selections.get(uuid)) for uuid in run.params.servers}
     mapped: set[str] = set()
     with api.cells.api.write() as connection:
-        mappings = request_queries.get_mappings(connection, uuids)
-        for uuid in uuids:
-            mapping = mappings.get(uuid)
-            if mapping is None:
-                continue
-            cell = _get_cell(selections.get(uuid))
-            if mapping.cell_uuid is not None:
-                if mapping.cell_uuid == cell:  # set by an earlier try
-                    mapped.add(uuid)
-            elif request_queries.delete_request(connection, uuid):
-                request_queries.set_cell(connection, uuid, cell)
+        for uuid, cell in cells.items():
+            if request_queries.delete_request(connection, uuid) and request_queries.set_cell(connection, uuid, cell):
                 mapped.add(uuid)
                 if cell == CELL0:
                     connection.announce(uuid)
+        if others := [uuid for uuid in cells if uuid not in mapped]:  # an earlier try may have mapped them
+            mappings = request_queries.get_mappings(connection, others)
+            mapped.update(uuid for uuid, mapping in mappings.items() if mapping.cell_uuid == cells[uuid])
     return mapped
 
 
@@ -404,7 +394,9 @@ def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> Non
         with database.write() as connection:
             released = [workflow for workflow in held if journal.release(connection, tables, workflow)]
         for workflow in released:
-            wake(api, cell, workflow, run.ctx)
+            # The builds of a batch are distributed among all conductors.
+            if len(released) > 1 or not run.wake_here(cell, workflow):
+                wake(api, cell, workflow, run.ctx)
 
 
 def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:

@@ -77,7 +77,13 @@ def build_with_accelerators() -> Workflow[Build, BuildState]:
 def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflow[Build, BuildState]:
     destroy = command(guest_destroy, build=_build_destroy_request, host=_get_host, seconds=600)
     steps = (
-        Step("claim", claim, unclaim, why="First, so that no other server takes the capacity. Its undo runs last."),
+        Step(
+            "claim",
+            claim,
+            unclaim,
+            why="First, so that no other server takes the capacity. Its undo runs last.",
+            at_once=lambda _api, run: Done() if run.attempt == 1 and run.params.group is None else None,
+        ),
         *after_claim,
         Step(
             "networking",
@@ -87,6 +93,7 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
             task_state="networking",
             tries=TRIES,
             retries=lambda api: api.settings.network_allocate_retries,
+            at_once=skip_without_ports,
         ),
         Step(
             "block_devices",
@@ -187,6 +194,11 @@ def _update_server(connection: Connection, uuid: str, values: dict[str, Any]) ->
 
 
 # -- networking ----------------------------------------------------------------------------------------------------
+
+
+def skip_without_ports(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
+    """Finish the step `networking` at once for a server without ports, unless its task_state is to be notified."""
+    return None if run.params.interfaces or api.notifications.options.on_state_change else Done()
 
 
 def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:

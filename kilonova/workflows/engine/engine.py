@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Any
 
 from kilonova.bus.calls import CommandReport, Event, WakeWorkflow, wake_workflow
@@ -32,7 +33,7 @@ from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import to_event_payload
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import EngineContext, Recorder
-from kilonova.workflows.engine.housekeeping import Housekeeper
+from kilonova.workflows.engine.housekeeping import Housekeeper, prune
 from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_entry, reload
 from kilonova.workflows.engine.leases import Leases
 from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
@@ -76,11 +77,10 @@ class Engine:
         self._leases = Leases(self.journal, self.host)
         self._stopped = False
         self._housekeeper: Housekeeper | None = None
-        self._recorder = recorder
         self.outbox = CommandOutbox(
             api.bus, api.agent_of, self._timers, self._pool, limit=self.settings.commands_per_agent
         )
-        self._callbacks = EngineCallbacks(self._read_events, self._commit_note, self._open_command)
+        self._callbacks = EngineCallbacks(me, self._read_events, self._commit_note, self._open_command, self._wake_here)
         self._compensations = Compensations(self.journal, self._pool)
         self._services = step_runner.EngineServices(
             api,
@@ -223,16 +223,7 @@ class Engine:
 
     def prune(self) -> int:
         """Delete workflows that ended more than `retain_s` ago. Returns how many."""
-        count = 0
-        for name in self._api.databases():
-            journal = self.journal(name)
-            while True:
-                with journal.database.write() as connection:
-                    batch = journal.prune(connection, self.settings.retain_s)
-                count += batch
-                if batch < 500:
-                    break
-        return count
+        return sum(prune(self.journal(name), self.settings.retain_s) for name in self._api.databases())
 
     def close(self) -> None:
         """Stop starting steps, wait for running steps, and release the leases so that other conductors take over."""
@@ -356,8 +347,9 @@ class Engine:
         return entry.run
 
     def _claim(self, entry: Entry, journal: sql.Journal) -> ActiveRun | None:
+        begin = partial(step_runner.begin, self._services)
         try:
-            return claim(journal, entry, lambda row: self._create_run(entry, row), self._recorder)
+            return claim(journal, entry, lambda row: self._create_run(entry, row), begin)
         except WriteFailed as error:
             entry.epoch, cause = None, error.cause
             if step_runner.should_retry(cause, entry.failures):
@@ -365,7 +357,7 @@ class Engine:
         except BaseException:
             entry.epoch = None
             raise
-        return claim(journal, entry, lambda row: self._create_failed_run(entry, row, cause), self._recorder)
+        return claim(journal, entry, lambda row: self._create_failed_run(entry, row, cause), begin)
 
     def _create_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
         decoded = read_entry(row, self._plans)
@@ -466,6 +458,11 @@ class Engine:
     def _open_command(self, run: ActiveRun, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         if not self.outbox.open(run.entry.key, ticket.host, ticket.id, row, request, run.ctx):
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
+
+    def _wake_here(self, database: str, workflow: str) -> bool:
+        if here := database in self._api.databases():
+            self.wake(database, workflow)
+        return here
 
     def _get_owned_run(self, entry: Entry) -> ActiveRun | None:
         """Return the in-memory state of a workflow if this conductor owns the workflow, else None.

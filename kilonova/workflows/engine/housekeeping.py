@@ -8,11 +8,13 @@ from collections.abc import Callable, Sequence
 
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import threads
+from kilonova.db.queries.journal import Journal
 from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
 Job = tuple[Callable[[], object], float]
+_PRUNE_BATCH = 500  # workflows
 
 
 class Housekeeper:
@@ -49,6 +51,17 @@ class Housekeeper:
             job()
         except Exception as error:
             log_failure(LOG, error, "housekeeping %s failed", getattr(job, "__name__", job))
+
+
+def prune(journal: Journal, seconds: float) -> int:
+    """Delete a journal's workflows that ended more than `seconds` ago, in batches. Returns how many."""
+    count = 0
+    while True:
+        with journal.database.write() as connection:
+            batch = journal.prune(connection, seconds, _PRUNE_BATCH)
+        count += batch
+        if batch < _PRUNE_BATCH:
+            return count
 
 
 def _add_jitter(seconds: float) -> float:

@@ -8,16 +8,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries import journal_statements
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine import state_machine
-from kilonova.workflows.engine.context import Recorder
 from kilonova.workflows.engine.run import ActiveRun, Entry, now_ms
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
-from kilonova.workflows.engine.step import ENDED, Step, UnknownWorkflow, Write
+from kilonova.workflows.engine.step import ENDED, UnknownWorkflow, Write
 
 LOG = logging.getLogger(__name__)
 
@@ -70,12 +68,15 @@ def commit(
 
 
 def claim(
-    journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None], recorder: Recorder
+    journal: sql.Journal,
+    entry: Entry,
+    new_run: Callable[[sql.Row], ActiveRun | None],
+    begin: Callable[[ActiveRun], tuple[Checkpoint, Sequence[Write | None]]],
 ) -> ActiveRun | None:
     """Make this conductor the owner of a workflow, and start the first step if the workflow is new.
 
     The workflow's ownership epoch is incremented, which blocks writes by earlier owners. new_run: builds the in-memory
-    workflow from its database row.
+    workflow from its database row. begin: returns a new workflow's first checkpoint, and the SQL that goes with it.
 
     Returns None if the workflow has ended, may not start yet or has a live owner, or if `new_run` returns None. After
     an error the owner is unchanged.
@@ -85,19 +86,16 @@ def claim(
         run = None if row is None else new_run(row)
         if row is None or run is None:
             return None
-        first = run.checkpoint.fresh
-        run.checkpoint = (
-            state_machine.start(run.checkpoint, now_ms())
-            if first
-            else state_machine.adopt(run.plan, run.checkpoint, now_ms())
+        checkpoint, writes = (
+            begin(run) if run.checkpoint.fresh else (state_machine.adopt(run.plan, run.checkpoint, now_ms()), ())
         )
-        checkpoint = run.checkpoint
+        run.checkpoint = checkpoint
         epoch = journal.take_ownership(
             connection, row, state=checkpoint.state, step=checkpoint.step, log=state_machine.encode(checkpoint.log)
         )
         entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
-        if first:
-            _execute(record_attempt_start(recorder, run, run.plan.steps[0]), connection)
+        for write in writes:
+            _execute(write, connection)
     return run
 
 
@@ -123,16 +121,6 @@ def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoin
         LOG.error("Workflow %s is left to other conductors: %s", row.id, error)
         return None
     return plans[row.name], Checkpoint(row.state, row.step, log)
-
-
-def record_attempt_start(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
-    """Return the SQL callback that records, in the instance action, that a workflow attempt and step began."""
-
-    def write(connection: Connection) -> None:
-        recorder.attempt_started(connection, run)
-        recorder.step_started(connection, run, first)
-
-    return write
 
 
 def _write_checkpoint(

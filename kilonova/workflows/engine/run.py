@@ -90,11 +90,13 @@ class Compensation:
 
 @dataclass(frozen=True, slots=True)
 class EngineCallbacks:
-    """The callbacks through which a running workflow uses the workflow engine."""
+    """The callbacks through which a running workflow uses the workflow engine. conductor: the engine's id."""
 
+    conductor: str
     read_events: Callable[[ActiveRun], list[sql.StoredEvent]]
     commit_note: Callable[[ActiveRun, Checkpoint], None]
     open_command: Callable[[ActiveRun, Call[Any, Any], Any, CommandId], None]
+    wake_here: Callable[[str, str], bool]
 
 
 class ActiveRun:
@@ -228,7 +230,11 @@ class ActiveRun:
     def ticket(self, host: str) -> CommandId:
         step = self.step + (".undo" if self.undoing else "") + (f".{self.tries}" if self.tries else "")
         overrides = self.order.overrides or ()
-        return CommandId(self.database, self.id, step, self.attempt, self.epoch, self.subject, host, overrides)
+        identity = self.database, self.id, step, self.attempt, self.epoch
+        return CommandId(*identity, self.subject, host, overrides, conductor=self._callbacks.conductor)
+
+    def wake_here(self, database: str, workflow: str) -> bool:
+        return self._callbacks.wake_here(database, workflow)
 
     def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         self.checkpoint = state_machine.update_activity(self.checkpoint, host=ticket.host)

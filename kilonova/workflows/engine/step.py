@@ -164,7 +164,7 @@ class DeliveredEvent(NamedTuple):
 
 
 class Run(Protocol[Params_co, State_co]):
-    """A running workflow as its step functions see it. Only `note`, `on_fenced` and `open_command` have effects.
+    """A running workflow as its step functions see it. Its properties and `event` have no effects.
 
     params: the parameters that it was started with. state: the fields that finished steps have set. notes: the values
     saved with `note`. failure: the cause of the rollback, in undo functions and hooks.
@@ -247,6 +247,10 @@ class Run(Protocol[Params_co, State_co]):
         """
         ...
 
+    def wake_here(self, database: str, workflow: str) -> bool:
+        """Run another workflow in this conductor. Returns False if it does not run the workflows of that database."""
+        ...
+
     def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         """Send a command to a host's agent, and resend it until the agent reports the result.
 
@@ -281,7 +285,8 @@ class Step(Generic[Params, State]):
         abandoned.
 
     at_once: an optional shortcut that returns the step's outcome if the step needs only the databases, else None. It
-    saves a commit, because it shares the previous step's transaction. It cannot be combined with `event` or `notifies`.
+    saves a commit, because it shares the transaction of the previous step, or the one that claims the workflow. The
+    step's task_state is then skipped. It cannot be combined with `event` or `notifies`.
     """
 
     name: str

@@ -16,11 +16,12 @@ from typing import Any
 from kilonova.core import seeded_random, tracing
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
+from kilonova.sql.connection import Connection
 from kilonova.sql.transient_errors import to_try_again
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import Recorder
-from kilonova.workflows.engine.journal import WriteFailed, commit, record_attempt_start
+from kilonova.workflows.engine.journal import WriteFailed, commit
 from kilonova.workflows.engine.run import ActiveRun, now_ms
 from kilonova.workflows.engine.state_machine import Checkpoint
 from kilonova.workflows.engine.step import CANCEL, Done, Failure, FailureHook, Outcome, Parked, Step, StepFailed, Write
@@ -130,16 +131,47 @@ def _handle_outcome(services: EngineServices, run: ActiveRun, step: Step[Any, An
         return _commit_undone(services, run, result.write)
     checkpoint = state_machine.finish_step(run.plan, run.checkpoint, result.state, now_ms())
     writes, records = [result.write], [_record_step(services, run, step, None)]
-    while not checkpoint.ended:
-        next_step = run.plan.steps[checkpoint.step]
-        next_result = _try_at_once(services, run, next_step, checkpoint)
-        if next_result is None:
-            started = partial(services.recorder.step_started, run=run, step=next_step)
-            return _commit_transition(services, run, checkpoint, (*writes, *records, started))
-        checkpoint = state_machine.finish_step(run.plan, checkpoint, next_result.state, now_ms())
-        writes.append(next_result.write)
-        records.append(_record_step(services, run, next_step, None))
-    return _commit_done(services, run, checkpoint, writes, records)
+    checkpoint = _finish_at_once(services, run, checkpoint, writes, records, len(run.plan.steps))
+    if checkpoint.ended:
+        return _commit_done(services, run, checkpoint, writes, records)
+    started = partial(services.recorder.step_started, run=run, step=run.plan.steps[checkpoint.step])
+    return _commit_transition(services, run, checkpoint, (*writes, *records, started))
+
+
+def begin(services: EngineServices, run: ActiveRun) -> tuple[Checkpoint, list[Write | None]]:
+    """Return the first checkpoint of a new workflow, and the SQL for the transaction that claims it.
+
+    The checkpoint is at the first step that cannot be finished at once, and at the last step at the latest.
+    """
+    writes: list[Write | None] = [partial(services.recorder.attempt_started, run=run)]
+    records: list[Write] = []
+    checkpoint = state_machine.start(run.checkpoint, now_ms())
+    checkpoint = _finish_at_once(services, run, checkpoint, writes, records, len(run.plan.steps) - 1)
+    started = partial(services.recorder.step_started, run=run, step=run.plan.steps[checkpoint.step])
+    return checkpoint, [*writes, *records, started]
+
+
+def _finish_at_once(
+    services: EngineServices,
+    run: ActiveRun,
+    checkpoint: Checkpoint,
+    writes: list[Write | None],
+    records: list[Write],
+    end: int,
+) -> Checkpoint:
+    """Finish the next steps before the index `end` for as long as they can share a transaction.
+
+    Appends their SQL to `writes` and `records`, and returns the checkpoint after them.
+    """
+    while not checkpoint.ended and checkpoint.step < end:
+        step = run.plan.steps[checkpoint.step]
+        result = _try_at_once(services, run, step, checkpoint)
+        if result is None:
+            break
+        checkpoint = state_machine.finish_step(run.plan, checkpoint, result.state, now_ms())
+        writes.append(result.write)
+        records.append(_record_step(services, run, step, None))
+    return checkpoint
 
 
 def _try_at_once(
@@ -307,7 +339,7 @@ def _try_next_candidate(services: EngineServices, run: ActiveRun) -> bool:
     if not another:
         return _commit_transition(services, run, state_machine.abandon_alternates(plan, run.checkpoint), ())
     checkpoint = state_machine.start_next_attempt(plan, run.checkpoint, now_ms())
-    record = record_attempt_start(services.recorder, run, plan.steps[checkpoint.step])
+    record = _record_attempt_start(services.recorder, run, plan.steps[checkpoint.step])
     try:
         return _commit_transition(services, run, checkpoint, (record,), new_attempt=True)
     except WriteFailed as error:
@@ -369,6 +401,14 @@ def _to_failure(error: Exception, step: Step[Any, Any]) -> Failure:
     expected = isinstance(error, KilonovaError) and error.status != 500
     details = explanation or ("" if expected else "".join(traceback.format_exception(error)))
     return state_machine.to_failure(error, step.name, str(details)[-4000:])
+
+
+def _record_attempt_start(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
+    def write(connection: Connection) -> None:
+        recorder.attempt_started(connection, run)
+        recorder.step_started(connection, run, first)
+
+    return write
 
 
 def _record_step(services: EngineServices, run: ActiveRun, step: Step[Any, Any], failure: Failure | None) -> Write:

@@ -68,6 +68,11 @@ def wait_for_cancelled(
     return do
 
 
+def skip_if_none_cancelled(_api: Any, run: AnyRun) -> Done[Any] | None:
+    """Finish a step of `wait_for_cancelled` at once if this workflow has cancelled no other one."""
+    return Done() if run.order.overrides == () else None
+
+
 def wait_for_all_others(api: Any, run: AnyRun) -> Outcome[Any]:
     """Wait until all other workflows of the server have ended, including those that this workflow has cancelled.
 
@@ -130,7 +135,7 @@ def _follow_server(api: Any, run: AnyRun) -> None:
 
 
 def _list_overridden(api: Any, run: AnyRun, all_before: bool) -> list[sql.WorkflowSummary]:
-    live = _list_unfinished(api, run)
+    live = [] if run.order.overrides == () else _list_unfinished(api, run)
     if run.order.overrides is not None or not all_before:
         return [other for other in live if other.id in (run.order.overrides or ())]
     return live[: next((index for index, other in enumerate(live) if other.id == run.id), len(live))]

@@ -1,6 +1,6 @@
 """The extras work with their lowest and their newest versions, each without the others.
 
-`libvirt` is left out: it is compiled against the headers of the host's libvirt.
+`libvirt` and `mysqlclient` are left out: they are compiled against the headers of the host's libraries.
 """
 
 import pytest
@@ -12,7 +12,8 @@ from tests.suites.programs import Shell, without
 pytestmark = pytest.mark.full
 
 _CONNECT = """
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
 try:
     with Database("{}://nobody@127.0.0.1:{{port}}/none").read():
         raise SystemExit("connected")
@@ -68,7 +69,7 @@ raise SystemExit(pytest.main(["test_boot.py"]))
 
 
 @pytest.mark.parametrize("lowest", [True, False], ids=["lowest", "newest"])
-@pytest.mark.parametrize("extra", sorted(unlocked.PROJECT["optional-dependencies"].keys() - {"libvirt"}))
+@pytest.mark.parametrize("extra", sorted(unlocked.PROJECT["optional-dependencies"].keys() - {"libvirt", "mysqlclient"}))
 def test_an_extra_can_be_used(tmp_path, wheel, extra, lowest):
     shell, requirements = Shell(tmp_path, without("VIRTUAL_ENV")), unlocked.PROJECT["optional-dependencies"][extra]
     python = tmp_path / "venv/bin/python"

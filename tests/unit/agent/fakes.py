@@ -28,6 +28,8 @@ class Placement:
         self.providers: dict[str, dict[str, Any]] = {}
         self.writes: list[tuple[str, str]] = []
         self.lists = 0
+        self.batches = 0
+        self.batch_refusal: bool | Exception | None = None
         self.down = False
         self.meddle: Any = None
         self.lock = threading.Lock()
@@ -46,6 +48,19 @@ class Placement:
                 row = {"uuid": uuid, "name": name, "generation": 0, "inventory": {}, "traits": [], "parent": parent}
                 self.providers[uuid] = row
             return int(self.providers[uuid]["generation"])
+
+    def create_providers(self, providers: Iterable[dict[str, Any]]) -> bool:
+        self._up()
+        with self.lock:
+            self.batches += 1
+        if isinstance(self.batch_refusal, Exception):
+            raise self.batch_refusal
+        if self.batch_refusal is False or any(row["uuid"] in self.providers for row in providers):
+            return False
+        for row in providers:
+            self.set_inventory(row["uuid"], row["inventories"], self.ensure_provider(row["uuid"], row["name"]))
+            self.set_traits(row["uuid"], row["traits"], 1)
+        return True
 
     def list_providers(self, **filters: Any) -> list[dict[str, Any]]:
         self._up()

@@ -400,3 +400,27 @@ def test_a_command_of_a_workflow_that_another_one_has_overridden_is_not_carried_
     outcomes = [(report.ticket.workflow, report.error_code) for report in desk.reports[1:]]
     assert outcomes == [("w-new", ""), ("w-old", "workflow_overridden")]
     assert desk.driver.guest("sim-0001", "s1").power_state == states.RUNNING
+
+
+def test_a_report_goes_to_the_conductor_of_the_workflow_and_to_any_if_that_fails(desk: DispatchHarness) -> None:
+    received: list[str] = []
+    desk._withdraw()
+    for name in ("c1", "c2", "c3"):
+        desk.bus.serve(
+            "conductor", {"verb_report": lambda _ctx, _report, name=name: received.append(name)}, address=name
+        )
+
+    def send(server: str, conductor: str) -> None:
+        asked = spawn(server, workflow=server)
+        addressed = msgspec.structs.replace(asked.ticket, conductor=conductor)
+        desk.send(guest_commands.guest_spawn, guest_commands.Spawn(addressed, asked.guest))
+
+    for server in ("s1", "s2", "s3"):
+        send(server, "c2")
+    assert received == ["c2"] * 3
+    received.clear()
+    for _ in range(3):
+        send("s1", "c2")  # again, so the first report has not arrived
+    assert sorted(received) == ["c1", "c2", "c3"]
+    send("s4", "in another cell")
+    assert len(received) == 4

@@ -10,6 +10,7 @@ from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.resource_tracker import FIRST_BATCH_SIZE, ResourceTracker
 from kilonova.agent.settings import AgentSettings
 from kilonova.core import ids
+from kilonova.core.errors import Unavailable
 from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import wait_until
@@ -167,3 +168,21 @@ def test_only_the_agents_own_providers_of_cards_are_deleted(placement, directory
     finally:
         rig.tracker.stop()
     assert (ours in placement.providers, foreign in placement.providers) == (report_only, True)
+
+
+@pytest.mark.parametrize("refusal", [None, False, Unavailable("timeout")], ids=["accepted", "refused", "unreachable"])
+def test_many_new_hosts_are_created_together_or_else_one_by_one(placement: Placement, directory: Path, refusal) -> None:
+    reference = TrackerHarness(Placement(), directory.with_name("reference"), 1)
+    reference.start()
+    placement.batch_refusal = refusal
+    rig = TrackerHarness(placement, directory, 105)
+    rig.start()
+    expected = reference.placement.named("sim-0001")
+    assert len(placement.providers) == 105
+    for row in placement.providers.values():
+        assert (row["inventory"], row["traits"]) == (expected["inventory"], expected["traits"])
+    if not isinstance(refusal, Exception):
+        assert placement.batches in ((5,) if refusal is None else (1, 2))  # each of two threads may try once
+    placement.writes.clear()
+    TrackerHarness(placement, directory, 105).start()
+    assert placement.writes == []

@@ -22,7 +22,8 @@ from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries import server_groups, servers
 from kilonova.db.queries.group_hosts import MemberHost
 from kilonova.sql.connection import Connection
-from kilonova.sql.engine import Database, in_transaction
+from kilonova.sql.engine import Database
+from kilonova.sql.open_transaction import in_transaction
 from tests.unit.conftest import CELL
 from tests.unit.db.sample_rows import server
 

@@ -9,7 +9,7 @@ from kilonova.compute import availability_zones, hypervisors, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hypervisors import HypervisorNotFound
 from kilonova.db.queries.services import ServiceNotFound
-from kilonova.sql.engine import is_unreachable
+from kilonova.sql.error_kinds import is_unreachable
 
 
 def test_services_of_a_cell_that_is_down_are_bare_records(api: ApiContext) -> None:

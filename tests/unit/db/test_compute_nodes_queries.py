@@ -46,7 +46,7 @@ def test_a_node_tells_its_documents_and_its_service(full: Database) -> None:
         found = compute_nodes.list_for_hosts(connection, ["h2"])[0]
         assert compute_nodes.get_node(connection, found.id) == found == compute_nodes.get_node(connection, found.uuid)
         service = services.find_service(connection, "h2", "nova-compute")
-        assert compute_nodes.get_node(connection, 99) is None
+        assert compute_nodes.get_node(connection, 2**31 - 1) is None
     assert found.cpu_info == {"arch": "x86_64"}
     assert found.supported_instances == [["x86_64", "fake", "hvm"]]
     assert (found.service_id, found.service_uuid) == (service.id, service.uuid)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from kilonova.sql.engine import Database, in_transaction
+from kilonova.sql.engine import Database
+from kilonova.sql.open_transaction import in_transaction
 
 
 def test_they_run_after_the_commit_and_not_after_a_rollback(tmp_path: Path) -> None:

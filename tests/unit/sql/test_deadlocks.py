@@ -11,7 +11,8 @@ import sqlalchemy as sa
 from kilonova.http.database_unavailable import to_retry_error
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql import deadlocks
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
 
 
 def mariadb_error(number: int) -> sa.exc.OperationalError:

@@ -10,7 +10,8 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.db import api_schema
 from kilonova.db.api_schema import quota_locks
-from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
 from tests.databases import DatabasePool
 from tests.deploy.temporary_databases import SERVERS
 

@@ -14,8 +14,9 @@ import sqlalchemy as sa
 
 from kilonova.core.errors import TryAgain
 from kilonova.sql.engine import Database
+from kilonova.sql.local_store import LOCK_TIMEOUT
 from kilonova.sql.transient_errors import to_try_again
-from kilonova.sql.write_lock import LOCK_TIMEOUT, DatabaseLocked
+from kilonova.sql.write_lock import DatabaseLocked
 
 
 @pytest.fixture

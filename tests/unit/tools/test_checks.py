@@ -112,7 +112,8 @@ def test_every_target_that_runs_tests_is_a_part_of_the_full_tier():
     testing = {name for name, recipe in rules if re.search(r"\$\(PYTEST\)|-m (tests|benchmarks)\.", recipe)}
     parts = subprocess.check_output(["make", "-s", "--no-print-directory", "list-parts"], cwd=ROOT, text=True).split()
     # These two rewrite files of the repository. Their tests also run in other parts.
-    assert testing - {"screenshots", "test-differential"} == set(parts) - {"lint"}
+    # The benchmarks measure times, on an idle machine.
+    assert testing - {"screenshots", "test-differential", "bench", "bench-scale"} == set(parts) - {"lint"}
 
 
 def test_parts_go_on_after_a_failure_and_resume_until_a_file_changes(tmp_path, monkeypatch):

@@ -44,6 +44,6 @@ def test_both_alphabets_spell_the_same_key() -> None:
 
 def test_fernet_gets_keys_at_the_start_and_only_in_the_url_safe_alphabet(monkeypatch: pytest.MonkeyPatch) -> None:
     given: list[bytes] = []
-    monkeypatch.setattr("kilonova.compute.servers.password_encryption.Fernet", given.append)
+    monkeypatch.setattr("cryptography.fernet.Fernet", given.append)
     PasswordCipher([OPENSSL])
     assert given == [b"a-_Kg5s0rN3fO0o1wqW8Qm1m2m3m4m5m6m7m8m9m-A8="]
