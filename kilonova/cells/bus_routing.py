@@ -9,11 +9,14 @@ import threading
 from collections.abc import Callable, Mapping
 
 from kilonova.bus import calls
-from kilonova.bus.calls import Events
+from kilonova.bus.calls import Events, WakeWorkflow
 from kilonova.bus.interface import Bus, Handler, NoConsumer
 from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.cells.cell_databases import API
+from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
+
+_MAX_WAKEUPS = 1000  # per broker
 
 
 class CellBuses:
@@ -38,6 +41,7 @@ class CellBuses:
         self._lock = threading.Lock()
         self._opening: dict[str, threading.Lock] = {}
         self._opened: dict[str, Bus] = {}
+        self._wakeups: dict[str, BackgroundQueue[Callable[[], None]]] = {}
 
     def connect(self) -> None:
         """Connect the process's own bus. Other buses are opened on first use."""
@@ -54,6 +58,9 @@ class CellBuses:
                 cell_events = Events(tuple(event for event in request.events if event.database == cell))
                 self.get_bus(cell).cast(calls.deliver_events, cell_events, to=to, ctx=ctx)
             return
+        if isinstance(request, WakeWorkflow) and (address := self._address_of(request.database)) is not None:
+            self._get_wakeups(address).add(lambda: self.get_bus(request.database).cast(row, request, to=to, ctx=ctx))
+            return
         self._route(row, request, to).cast(row, request, to=to, ctx=ctx)
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
@@ -62,6 +69,8 @@ class CellBuses:
 
     def close(self) -> None:
         """Close the message buses of the region and of all cells."""
+        for queue in list(self._wakeups.values()):
+            queue.stop()
         for bus in (*self._opened.values(), self._own):
             bus.close()
 
@@ -77,6 +86,19 @@ class CellBuses:
                 self._opened[address] = self._open(address)
             return self._opened[address]
 
+    def _get_wakeups(self, address: str) -> BackgroundQueue[Callable[[], None]]:
+        """Return the queue of wake-ups for the conductors at another broker, which may hang.
+
+        No request or workflow waits for them, because conductors also poll their database for new workflows.
+        """
+        with self._lock:
+            if address not in self._wakeups:
+                warning = "%d workflows wait for a conductor's poll, because its message broker is unreachable"
+                queue = BackgroundQueue("wake-ups", _send, max_queued=_MAX_WAKEUPS, batch_size=1, drop_warning=warning)
+                queue.start()
+                self._wakeups[address] = queue
+            return self._wakeups[address]
+
     def _route(self, row: Call[Req, Rep], request: Req, to: str) -> Bus:
         database = getattr(getattr(request, "ticket", request), "database", None)
         if row.topic == "agent":  # in a resize, the agent may be in another cell than the workflow
@@ -86,3 +108,9 @@ class CellBuses:
         if database is not None:
             return self.get_bus(database)
         return self.get_bus(API) if row.topic == "scheduler" else self._own
+
+
+def _send(casts: list[Callable[[], None]]) -> int:
+    for cast in casts:
+        cast()
+    return len(casts)

@@ -96,7 +96,7 @@ def _fetch_candidates(
         additions,
         request.settings,
         in_tree=targets[0].uuid if len(targets) == 1 else None,
-        limit=None if unlimited else request.settings.max_placement_results,
+        limit=None if unlimited else request.candidate_limit,
     )
     return _read_response(pipeline, request, response, trace)
 
@@ -170,7 +170,7 @@ def get_host_list(
     """
     with trace.timed("request filters"):
         additions = _run_request_filters(pipeline, request, trace)
-    trace.query = to_query(request.spec, additions, limit=request.settings.max_placement_results)
+    trace.query = to_query(request.spec, additions, limit=request.candidate_limit)
     key = lists.build_key(trace.query, request)
     cached = None if renew else lists.get(key)
     response = _fetch_changes(lists, None if cached is None else cached.position, trace)

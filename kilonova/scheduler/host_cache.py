@@ -200,7 +200,7 @@ class HostCache:
                 changed = self._refresh_cell(uuid, cell, now) or changed
                 self._cells[uuid] = cell
             changed = changed or self._cells[uuid] is not cell
-        return changed
+        return changed or self._lacks_cell() != self._snapshot.lacks_cell
 
     def _refresh_cell(self, uuid: str, cell: _CellCache, now: float) -> bool:
         database = self._databases.database(uuid)
@@ -261,13 +261,16 @@ class HostCache:
             if claims.at >= oldest and not ((row := hosts.get(uuid)) is not None and row.changed_at > claims.at)
         }
 
+    def _lacks_cell(self) -> bool:
+        return any(cell.checked is None for cell in self._cells.values())
+
     def _build_snapshot(self) -> HostSnapshot:
         hosts: dict[str, HostRow] = {}
         seen: dict[str, datetime] = {}
         for cell in self._cells.values():
             hosts.update(cell.hosts)
             seen.update(cell.seen)
-        return HostSnapshot(hosts, seen, self._aggregates)
+        return HostSnapshot(hosts, seen, self._aggregates, self._lacks_cell())
 
 
 def _warn_about_disk(row: HostRow) -> None:

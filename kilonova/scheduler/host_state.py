@@ -164,9 +164,17 @@ class HostSnapshot:
 
     hosts: each host's database row, by provider uuid.
     seen: the time of each compute agent's last heartbeat.
+    lacks_cell: the hosts of a cell are missing, because its database could not be read.
     """
 
-    def __init__(self, hosts: Mapping[str, HostRow], seen: Mapping[str, datetime], aggregates: Aggregates) -> None:
+    def __init__(
+        self,
+        hosts: Mapping[str, HostRow],
+        seen: Mapping[str, datetime],
+        aggregates: Aggregates,
+        lacks_cell: bool = False,
+    ) -> None:
+        self.lacks_cell = lacks_cell
         self.hosts = hosts
         self.seen = seen
         self.aggregates = aggregates

@@ -271,7 +271,7 @@ def build(
         made_at=clock.utcnow(),
         looked_at=len(states),
         position=position,
-        limit=request.settings.max_placement_results,
+        limit=request.candidate_limit,
         snapshot=request.snapshot,
         activity=activity,
         compared=clock.monotonic(),

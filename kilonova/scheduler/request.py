@@ -15,7 +15,7 @@ from kilonova.core import aliases, image_properties
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.group_members import PlacedMembers
 from kilonova.scheduler.host_state import HostSnapshot
-from kilonova.scheduler.settings import SchedulerSettings
+from kilonova.scheduler.settings import ALL_CANDIDATES, SchedulerSettings
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +87,11 @@ class Request:
     group: GroupState | None = None
     hosts_of: Mapping[str, str] = field(default_factory=dict)
     around: SchedulingContext = SchedulingContext()
+
+    @property
+    def candidate_limit(self) -> int:
+        """The limit for Placement's candidates. There is none while a cell is down: its hosts could fill the limit."""
+        return ALL_CANDIDATES if self.snapshot.lacks_cell else self.settings.max_placement_results
 
     def image_property(self, name: str) -> Any:
         """Return an image property, also if the image sets it under its legacy name; None when it is not set.

@@ -16,6 +16,7 @@ from kilonova.conf.settings import get_default, option, read_settings
 LOG = logging.getLogger(__name__)
 
 DEFAULT_FILTERS: tuple[str, ...] = get_default("filter_scheduler.enabled_filters")
+ALL_CANDIDATES = 1_000_000  # a limit for allocation candidates that leaves out no host
 
 
 @dataclass(frozen=True, slots=True)

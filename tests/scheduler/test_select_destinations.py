@@ -15,12 +15,13 @@ from kilonova.clients.placement import ConsumerConflict
 from kilonova.core import ids, json
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec
+from kilonova.db import api_schema
 from kilonova.db.queries import host_states
 from kilonova.scheduler import host_cache, host_selector
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.destinations import CONTEXT, ask, hosts, scheduler
-from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, build_request_spec, recent_traces
+from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, Provider, build_request_spec, recent_traces
 from tests.scheduler.no_valid_host import no_valid_host
 from tests.sql_statements import recorded
 
@@ -285,6 +286,18 @@ def test_a_cell_that_cannot_be_read_gives_no_hosts_and_is_warned_of(
     with no_valid_host("no compute service is known"):
         ask(scheduler(cloud), build_request_spec())
     assert any(f"Failed to get the computes of cell {CELL}" in line.getMessage() for line in caplog.records)
+
+
+def test_the_hosts_of_a_down_cell_do_not_use_up_the_limit_of_candidates(cloud: Cloud) -> None:
+    for _ in range(3):
+        uuid = ids.new_uuid()
+        resources = {"VCPU": 8, "MEMORY_MB": 16384, "DISK_GB": 200}
+        cloud.placement.providers[uuid] = Provider(uuid, resources, traits={"OWNER_NOVA"})
+    cloud.add_hosts("a")
+    down = {"uuid": ids.new_uuid(), "name": "down", "transport_url": "none:", "database_connection": "down:"}
+    with cloud.api.write() as connection:
+        connection.execute(api_schema.cell_mappings.insert().values(**down, disabled=False))
+    assert hosts(ask(scheduler(cloud, max_placement_results=2), build_request_spec())) == [["a"]]
 
 
 def test_no_servers_are_no_selections(cloud: Cloud) -> None:

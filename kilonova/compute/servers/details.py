@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.port_ownership import is_attached
 from kilonova.core import clock, liveness
@@ -152,12 +153,11 @@ def _list_ports(api: ApiContext, server_list: Sequence[Server]) -> list[dict[str
 
 
 def _load_host_statuses(api: ApiContext, found: Sequence[FoundServer]) -> dict[str, str]:
-    hosts = sorted({item.server.host for item in found if item.server.host})
-    if not hosts:
-        return {}
+    hosts, own_cells = {item.server.host for item in found if item.server.host}, {item.cell for item in found}
     services_by_host: dict[str, Service] = {}
-    for _, services_of_cell in read_each(api, lambda connection: services.get_by_host(connection, hosts)):
-        services_by_host |= services_of_cell or {}
+    for cell in sorted(api.cells, key=lambda cell: cell.uuid not in own_cells):  # another cell may be unreachable
+        if missing := sorted(hosts - services_by_host.keys()):
+            services_by_host |= read_cell(cell, partial(services.get_by_host, hosts=missing)) or {}
     now, down_time = clock.utcnow(), api.settings.service_down_time
     return {
         host: liveness.host_status(

@@ -28,9 +28,9 @@ from kilonova.scheduler.pipeline_components import Pipeline
 from kilonova.scheduler.pipeline_stages import build_no_valid_host, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.request import Request
+from kilonova.scheduler.settings import ALL_CANDIDATES
 from kilonova.scheduler.topology import requested_hardware
 
-_MAX_CANDIDATES: Final = 1_000_000  # replaces max_placement_results, so that every host is counted
 _PLACEHOLDER_SERVER: Final = "a server to come"  # shown in log lines instead of a server uuid
 
 
@@ -46,7 +46,7 @@ class _HostCapacity:
 def remove_candidate_limit(request: Request) -> Request:
     """Return the request for a hypothetical server, with no limit on the number of allocation candidates."""
     return replace(
-        request, settings=replace(request.settings, max_placement_results=_MAX_CANDIDATES), server=_PLACEHOLDER_SERVER
+        request, settings=replace(request.settings, max_placement_results=ALL_CANDIDATES), server=_PLACEHOLDER_SERVER
     )
 
 

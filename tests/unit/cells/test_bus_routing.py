@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 from kilonova.bus import calls
 from kilonova.bus.interface import BrokerUnavailable, Handler, NoConsumer
 from kilonova.cells.bus_routing import CellBuses
+from tests.support.waiting import wait_until
 
 
 class RecordingBus:
@@ -60,9 +62,22 @@ def buses(heard: dict[str, RecordingBus]) -> CellBuses:
 def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     for database in ("api", "c1", "c2", "c3", "c1"):
         buses.cast(calls.wake_workflow, calls.WakeWorkflow(database, "w"))
+    buses.close()
     assert [one[1].database for one in heard["top"].got] == ["api", "c3"]
     assert [one[1].database for one in heard["amqp://one"].got] == ["c1", "c1"]
     assert [one[1].database for one in heard["amqp://two"].got] == ["c2"]
+
+
+def test_a_wake_up_does_not_wait_for_the_broker_of_another_cell(
+    buses: CellBuses, heard: dict[str, RecordingBus]
+) -> None:
+    hung, responds = buses.get_bus("c1"), threading.Event()
+    hung.cast = lambda *_, **__: responds.wait(60)
+    for database in ("c1", "c1", "c2"):
+        buses.cast(calls.wake_workflow, calls.WakeWorkflow(database, "w"))
+    wait_until(lambda: "amqp://two" in heard and heard["amqp://two"].got, 30)
+    responds.set()
+    buses.close()
 
 
 def test_events_are_split_by_cell(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
@@ -92,6 +107,7 @@ def test_a_process_of_a_cell_reaches_the_region(heard: dict[str, RecordingBus]) 
     of_cell.cast(calls.hosts_changed, calls.HostsChanged())
     of_cell.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
     of_cell.call(calls.console_output, calls.GetConsoleOutput("h", "s"), to="a1")
+    of_cell.close()
     assert [one[0] for one in heard["amqp://region"].got] == ["hosts_changed", "wake_workflow"]
     assert [one[0] for one in heard["top"].got] == ["console_output"]
 
@@ -106,9 +122,10 @@ def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Recordin
         return found  # type: ignore[no-any-return]
 
     buses = CellBuses(heard["top"], open_bus, {"c1": "amqp://one"}.__getitem__, lambda _agent: None)
+    events = calls.Events((calls.Event("c1", "s", "x"),))
     with pytest.raises(BrokerUnavailable):
-        buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
-    buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
+        buses.cast(calls.deliver_events, events)
+    buses.cast(calls.deliver_events, events)
     assert answers == []
 
 
