@@ -62,6 +62,7 @@ _CONNECTION_CLOSE_TIMEOUT = 5.0  # closing a connection blocks while the broker 
 _CLIENT_RETRIES = 1  # a second or two; 0 would fail for good on a connection that the broker has closed meanwhile
 _PROBE_TIMEOUT = 3.0
 _CALL_MONITOR_TIMEOUT = 10  # heartbeat timeout of a long call, in whole seconds; at least 2
+_HEARTBEAT_TIMEOUT = 20  # seconds; an agent that waited a minute for one lost reply would count as down
 _BROKER_ERRORS = (messaging.MessagingException, AMQPError, KombuError, OSError)
 # The library registers these on oslo.config's global object only, the second not in every release.
 _GLOBAL_ONLY_GROUPS = {
@@ -172,6 +173,7 @@ class AmqpBus:
         cfg.CONF.register_opts([option for _, rows in opts.list_opts() for option in rows if option.dest == _PING])
         cfg.CONF.set_override(_PING, options[_PING])
         self._timeouts: dict[str, float] = {"short": conf.rpc_response_timeout, "long": conf.long_rpc_timeout}
+        self._timeouts["heartbeat"] = min(conf.rpc_response_timeout, _HEARTBEAT_TIMEOUT)
         self._retries = _CLIENT_RETRIES if for_clients else None
         self._addresses, self._brokers = _parse_brokers(options)
         self._transport = messaging.get_rpc_transport(options)

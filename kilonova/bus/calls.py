@@ -440,7 +440,7 @@ follow_guest = Call("follow_guest", "conductor", GuestChanged, GuestChangedReply
 config_drive = Call("config_drive", "conductor", GetConfigDrive, ConfigDrive, kind="call")
 list_reconcilers = Call("list_reconcilers", "conductor", ListReconcilers, ReconcilerList, kind="call")
 reconcile = Call("reconcile", "conductor", Reconcile, ReconcileResult, kind="call", timeout="long")
-agent_beat = Call("agent_beat", "conductor", AgentHeartbeat, HeartbeatReply, kind="call")
+agent_beat = Call("agent_beat", "conductor", AgentHeartbeat, HeartbeatReply, kind="call", timeout="heartbeat")
 
 select_destinations = Call(
     "select_destinations", "scheduler", SelectDestinations, Destinations, kind="call", timeout="long"

@@ -16,7 +16,8 @@ class Call(Generic[Req, Rep]):
     """The declaration of one RPC method.
 
     topic: the service that handles it; an agent is addressed by its id, the other services by topic alone.
-    timeout: "short" is `rpc_response_timeout`, "long" is `long_rpc_timeout`; casts have none.
+    timeout: "short" is `rpc_response_timeout`, "long" is `long_rpc_timeout`, and "heartbeat" is at most 20 seconds;
+        casts have none.
     urgent: the agent runs the command immediately, even while another command for the same server is running.
     """
 
@@ -25,7 +26,7 @@ class Call(Generic[Req, Rep]):
     request: type[Req]
     reply: type[Rep] | None = None
     kind: Literal["call", "cast"] = "cast"
-    timeout: Literal["short", "long"] = "short"
+    timeout: Literal["heartbeat", "short", "long"] = "short"
     urgent: bool = False
 
     @property

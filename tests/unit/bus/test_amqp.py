@@ -198,6 +198,20 @@ def test_a_handler_that_takes_too_long_is_no_answer_and_a_long_call_may_take_lon
     release.set()
 
 
+def test_a_lost_heartbeat_is_given_up_in_time_for_the_next_one_to_keep_the_host_up(monkeypatch):
+    conf = load([], {"transport_url": "rabbit://127.0.0.1:1/"})
+    bus, prepared = AmqpBus(conf), {}
+
+    def lose(**options):
+        prepared.update(options)
+        raise RpcTimeout(topic="conductor", name="agent_beat", seconds=options["timeout"])
+
+    monkeypatch.setattr(bus._client, "prepare", lose)
+    with pytest.raises(RpcTimeout):
+        bus.call(calls.agent_beat, calls.AgentHeartbeat("a1", 1, 1))
+    assert prepared["timeout"] + 3 * conf.report_interval < conf.service_down_time
+
+
 def test_a_long_call_whose_server_dies_ends_long_before_its_time(bus: AmqpBus) -> None:
     bus._timeouts.update(long=86400)  # the test would hang if it waited for this
     bus.serve("scheduler", {"select_destinations": lambda ctx, r: calls.Destinations(())})()  # its queue is left
