@@ -172,7 +172,7 @@ def delete_servers(target: Target, prefix: str, clients: int) -> Figures:
     if not deleted:
         return {}
     return {
-        "delete_per_s": round(deleted / total["seconds"], 1),
+        "delete_per_s": round(deleted / total["seconds"], 2),
         "delete_cpu_ms": round(total["cpu"] / deleted * 1000, 1),
         "foreign": total["foreign"],
     }
@@ -231,7 +231,7 @@ def measure_burst(target: Target, count: int, clients: int, networks: Any) -> Fi
         post = run_concurrently(clients, work)
         wait_until_active(target.compute(), prefix, count)
     figures = {
-        "per_s": round(count / meter["seconds"], 1),
+        "per_s": round(count / meter["seconds"], 2),
         "cpu_ms": round(meter["cpu"] / count * 1000, 1),
         "post_p50_ms": percentile(post, 50),
         "post_p99_ms": percentile(post, 99),
@@ -361,24 +361,25 @@ def _measure_many_hosts(hosts: int, seconds: float) -> Figures:
     with tempfile.TemporaryDirectory() as directory:
         with process.run_cloud(Path(directory), hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
-            first = {"ready_s": cloud.ready_s, "known_s": round(cloud.ready_s + wait_until_idle(target), 1)}
+            first = {"ready_s": cloud.ready_s, "known_s": round(wait_until_idle(target, cloud.started_at), 1)}
         with process.run_cloud(Path(directory), hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
             wait_until_idle(target)
             return first | {"again_s": cloud.ready_s} | measure_idle(target, seconds)
 
 
-def wait_until_idle(target: Target) -> float:
-    """Wait until the cloud uses under 10% of a core for two seconds; return the seconds until it became idle.
+def wait_until_idle(target: Target, since: float = 0.0) -> float:
+    """Wait until the cloud uses under a fifth of a core for two seconds, as it does once its hosts are registered.
 
-    A cloud that has just started is busy reporting its hosts.
+    Returns the seconds from `since`, a value of `time.perf_counter`, until it became idle.
     """
-    started, calm = time.perf_counter(), 0
-    while calm < 2:
+    busy_until = time.perf_counter()
+    while time.perf_counter() - busy_until < 2:
         before = target.cpu()
-        time.sleep(1)
-        calm = calm + 1 if target.cpu() - before < 0.1 else 0
-    return time.perf_counter() - started - calm
+        time.sleep(0.25)
+        if target.cpu() - before >= 0.05:
+            busy_until = time.perf_counter()
+    return busy_until - since
 
 
 def benchmark_running_cloud(name: str, login: Path, pids: Path | None, args: argparse.Namespace) -> Figures:

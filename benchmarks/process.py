@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,31 +19,42 @@ class CloudProcess:
 
     ready_s: seconds from its start until it printed "ready".
     login: the administrator's OS_* variables.
+    started_at: the value of `time.perf_counter` at its start.
     """
 
     pid: int
     ready_s: float
     login: dict[str, str]
+    started_at: float
 
 
 @contextmanager
 def run_cloud(
-    state_dir: Path, hosts: int, checkout: Path | None = None, options: Sequence[str] = ()
+    state_dir: Path,
+    hosts: int,
+    checkout: Path | None = None,
+    options: Sequence[str] = (),
+    environment: Mapping[str, str] | None = None,
 ) -> Iterator[CloudProcess]:
     """Run `kilonova up` on a free port during the block, which starts once the cloud is ready.
 
     checkout: another checkout to run, with its own .venv.
     options: further options of the command.
+    environment: further variables.
     """
     python = str(checkout / ".venv/bin/python") if checkout else sys.executable
     command = [python, "-m", "kilonova.cmd.main", "up", "--state-dir", str(state_dir), "--port", "0"]
     started = time.perf_counter()
     child = subprocess.Popen(
-        [*command, "--hosts", str(hosts), *options], stdout=subprocess.PIPE, text=True, cwd=checkout
+        [*command, "--hosts", str(hosts), *options],
+        stdout=subprocess.PIPE,
+        text=True,
+        cwd=checkout,
+        env={**os.environ, **(environment or {})},
     )
     try:
         ready = _wait_until_ready(child)
-        yield CloudProcess(child.pid, round(ready - started, 2), _read_credentials(state_dir))
+        yield CloudProcess(child.pid, round(ready - started, 2), _read_credentials(state_dir), started)
     finally:
         child.terminate()
         child.wait(60)

@@ -1,12 +1,10 @@
 """Runs Kilonova with one process per service, to benchmark it against a peer with the same layout.
 
-`python -m benchmarks.region DIRECTORY` starts it on MariaDB and RabbitMQ with the process counts of the peer: two for
-Compute and two for Placement behind one port each (gunicorn, which must be installed), two conductors, two schedulers,
-four agents of ten hosts, the embedded services. It writes `openrc` and `run/*.pid` there and runs until Ctrl-C. Then
+It has two processes for Compute and two for Placement behind one port each (gunicorn), two conductors, two schedulers,
+four agents of ten hosts, and the embedded services. It uses the servers of KILONOVA_TEST_MARIADB and
+KILONOVA_TEST_RABBITMQ, and deletes at the end what it has created there.
 
-    python -m benchmarks.cloud --openrc DIRECTORY/openrc --peer-openrc FILE
-
-The servers are those of KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ; what it creates there is deleted at the end.
+`python -m benchmarks.region DIRECTORY` writes `openrc` and `run/*.pid` there, and runs until Ctrl-C.
 """
 
 from __future__ import annotations
@@ -15,9 +13,12 @@ import argparse
 import signal
 import sys
 import threading
-from contextlib import ExitStack
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
+from benchmarks.cloud import wait_until
+from benchmarks.target import Api, Target, log_in, read_openrc
 from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, create_tables
 from tests.deploy.processes import Process, end
 from tests.deploy.temporary_databases import databases
@@ -38,8 +39,8 @@ def build_gunicorn(deployment: Deployment, service: str, port: int, threads: int
     return Process(service, [*words, f"kilonova.wsgi.{service}:application"], deployment.directory, command)
 
 
-def start(deployment: Deployment, threads: int) -> list[Process]:
-    """Start all services and agents, wait until they are ready, and return their processes."""
+def start(deployment: Deployment, threads: int) -> None:
+    """Add all services and agents to a deployment, start them, and wait until they are ready."""
     served = [
         build_gunicorn(deployment, "placement", deployment.ports.placement, threads),
         build_gunicorn(deployment, "compute", deployment.ports.compute, threads),
@@ -50,11 +51,54 @@ def start(deployment: Deployment, threads: int) -> list[Process]:
             deployment.add(f"{service}-{number}", service, "--instance", str(number))
     for number in range(1, AGENTS + 1):
         deployment.agent(number, hosts=HOSTS)
-    for process in (*served, *deployment.processes.values()):
-        process.start(KILONOVA_CONFIG=str(deployment.config))
+    reporting = list(deployment.processes.values())
+    deployment.processes |= {process.name: process for process in served}
     for process in deployment.processes.values():
+        process.start(KILONOVA_CONFIG=str(deployment.config))
+    for process in reporting:
         process.says("ready: ")
-    return [*served, *deployment.processes.values()]
+
+
+def with_driver(url: str, driver: str) -> str:
+    """Return a MariaDB URL with another driver, such as `mysqldb`."""
+    return f"mysql+{driver}://{url.partition('://')[2]}"
+
+
+def log_in_to(deployment: Deployment, processes: Iterable[Process]) -> Target:
+    """Write a deployment's `openrc`, and log in with it."""
+    openrc = deployment.directory / "openrc"
+    openrc.write_text(_OPENRC.format(port=deployment.ports.embedded, password=PASSWORD))
+    return log_in("Distributed", read_openrc(openrc), [process.pid for process in processes])
+
+
+def count_usable_hosts(target: Target) -> int:
+    """Return the number of hosts that have an inventory in Placement."""
+    placement = Api(target.urls["placement"], target.token, "placement 1.39")
+    return len(placement.call("GET", "/resource_providers?resources=VCPU:1")["resource_providers"])
+
+
+@contextmanager
+def run_region(directory: Path, driver: str, threads: int = 8) -> Iterator[Target]:
+    """Run the deployment during the block. driver: SQLAlchemy's name of the database driver."""
+    (directory / "run").mkdir(parents=True)
+    with virtual_host() as transport_url, databases("mariadb", DATABASES) as plain_url:
+
+        def url(name: str) -> str:
+            return with_driver(plain_url(name), driver)
+
+        ports = Ports.free()
+        config = configuration(directory, ports, url, transport_url, pool="")
+        create_tables(config, url, {"cell1": transport_url})
+        deployment = Deployment(directory, ports, config, url, DATABASES)
+        try:
+            start(deployment, threads)
+            for process in deployment.processes.values():
+                (directory / "run" / f"{process.name}.pid").write_text(f"{process.pid}\n")
+            target = log_in_to(deployment, deployment.processes.values())
+            wait_until(lambda: count_usable_hosts(target) == AGENTS * HOSTS, shortest=0.5)
+            yield target
+        finally:
+            end(process for process in deployment.processes.values() if process.is_started)
 
 
 def main() -> None:
@@ -62,25 +106,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("directory", type=Path, help="a new directory")
     parser.add_argument("--threads", type=int, default=8, help="threads per HTTP worker (default %(default)s)")
+    parser.add_argument("--driver", default="pymysql", help="MariaDB driver, such as mysqldb (default %(default)s)")
     args = parser.parse_args()
-    directory: Path = args.directory
     stopped = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stopped.set())
-    (directory / "run").mkdir(parents=True)
-    with ExitStack() as stack:
-        transport_url = stack.enter_context(virtual_host())
-        url = stack.enter_context(databases("mariadb", DATABASES))
-        ports = Ports.free()
-        config = configuration(directory, ports, url, transport_url, pool="max_pool_size = 5\nmax_overflow = 5")
-        create_tables(config, url, {"cell1": transport_url})
-        deployment = Deployment(directory, ports, config, url, DATABASES)
-        processes = start(deployment, args.threads)
-        stack.callback(lambda: end(processes))
-        for process in processes:
-            (directory / "run" / f"{process.name}.pid").write_text(f"{process.pid}\n")
-        (directory / "openrc").write_text(_OPENRC.format(port=ports.embedded, password=PASSWORD))
-        print(f"ready: {directory / 'openrc'}", flush=True)
+    with run_region(args.directory, args.driver, args.threads):
+        print(f"ready: {args.directory / 'openrc'}", flush=True)
         stopped.wait()
 
 

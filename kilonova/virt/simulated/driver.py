@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -62,7 +62,7 @@ _NAMESPACE = "7b1f4c0e-52a4-5f0f-9f3c-0d5a6a2f6f11"  # node uuids derive from it
 _SUPPORTED_INSTANCES = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
 _DEFAULTS = SimulatedSettings()
 _OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
-_POLL_INTERVAL: Final = 0.2  # seconds between polls for incidents that another process has injected
+POLL_INTERVAL = 0.2  # seconds between polls for incidents that another process has injected
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ class SimulatedDriver:
         self._cpu_counters = CpuCounters(self._settings.cpu_load, cpus)
         self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
-        self.look_each = _POLL_INTERVAL
+        self.look_each = POLL_INTERVAL
         self._closing = threading.Event()
         self._watcher: threading.Thread | None = None
 

@@ -1,0 +1,197 @@
+"""Runs OpenStack's Nova with fake hypervisors, and the services that it needs, for comparison.
+
+It has the process counts of `benchmarks.region`: two uWSGI workers for each API, two conductors, two schedulers, and
+four compute services of ten nodes. It uses the servers of KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ.
+"""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from benchmarks.cloud import wait_until
+from benchmarks.region import AGENTS, HOSTS, count_usable_hosts, with_driver
+from benchmarks.target import Api, RequestFailed, Target, issue_token, log_in
+from tests.deploy.processes import ROOT, Process, end
+from tests.deploy.temporary_databases import databases
+from tests.rabbitmq import free_ports, virtual_host
+
+VENV = ROOT / ".venv-bench-nova"
+_HERE = Path(__file__).parent
+_DATABASES = ("keystone", "placement", "glance", "neutron", "api", "cell0", "cell1")
+_PASSWORD = "benchmark"
+_APIS = {
+    "keystone": ("identity", "/v3", "keystone.wsgi.api"),
+    "placement": ("placement", "", "placement.wsgi.api"),
+    "glance": ("image", "", "glance.wsgi.api"),
+    "neutron": ("network", "", "neutron_api"),
+    "nova": ("compute", "/v2.1", "nova.wsgi.osapi_compute"),
+}
+"""Each API's service type, path and WSGI module."""
+_CREDENTIALS = f"""auth_type = password
+auth_url = {{keystone_url}}
+username = admin
+password = {_PASSWORD}
+project_name = admin
+user_domain_id = default
+project_domain_id = default"""
+
+
+class Nova:
+    """A deployment of Nova, whose processes can be started several times on the same databases."""
+
+    def __init__(self, directory: Path, url: Callable[[str], str], transport_url: str) -> None:
+        self._directory, self._url, self._transport_url = directory, url, transport_url
+        self._ports = dict(zip(("memcached", *_APIS), free_ports(len(_APIS) + 1), strict=True))
+        self._urls = {name: f"http://127.0.0.1:{self._ports[name]}{path}" for name, (_, path, _) in _APIS.items()}
+        self._login = {"OS_AUTH_URL": self._urls["keystone"], "OS_PASSWORD": _PASSWORD}
+        self._login |= {"OS_USERNAME": "admin", "OS_PROJECT_NAME": "admin"}
+        self._has_catalog = False
+        address = ["-l", "127.0.0.1", "-p", str(self._ports["memcached"])]
+        self.cache = Process("memcached", ["-u", "nobody", *address], directory, ["memcached"])
+        for name in ("etc", "log", "state"):
+            (directory / name).mkdir(parents=True)
+        shutil.copy(VENV / "etc/nova/api-paste.ini", directory / "etc")
+        shutil.copy(_HERE / "fake_nodes.py", next(VENV.glob("lib/*/site-packages/nova/virt")))  # Nova looks only there
+
+    def create_tables(self) -> None:
+        """Create the tables of all services, and the administrator."""
+        self._configure("pymysql")
+        owner = ("--keystone-user", "root", "--keystone-group", "root")
+        urls = [f"--bootstrap-{interface}-url={self._urls['keystone']}" for interface in ("public", "internal")]
+        for words in (
+            ("keystone-manage", "db_sync"),
+            ("keystone-manage", "fernet_setup", *owner),
+            ("keystone-manage", "credential_setup", *owner),
+            ("keystone-manage", "bootstrap", f"--bootstrap-password={_PASSWORD}", *urls),
+            ("placement-manage", "db", "sync"),
+            ("glance-manage", "db_sync"),
+            ("neutron-db-manage", "upgrade", "heads"),
+            ("nova-manage", "api_db", "sync"),
+            ("nova-manage", "cell_v2", "map_cell0", "--database_connection", self._url("cell0")),
+            ("nova-manage", "db", "sync"),
+            # With this template, the cell's URL follows `[database]` when the driver changes.
+            ("nova-manage", "cell_v2", "create_cell", "--name=cell1", f"--database_connection={self._get_template()}"),
+        ):
+            self._run(*words)
+
+    @contextmanager
+    def run(self, driver: str) -> Iterator[Target]:
+        """Run all services during the block. driver: SQLAlchemy's name of the database driver."""
+        self._configure(driver)
+        apis = [self._build_api(name) for name in _APIS]
+        services = [self._build_service(name, name) for name in ("nova-conductor", "nova-scheduler")]
+        computes = [self._build_compute(f"fake{number}") for number in range(AGENTS)]
+        processes = [self.cache, *apis, *services, *computes]
+        try:
+            self._start(apis[0])
+            self._wait_for("keystone")
+            self._create_catalog()
+            self._start(apis[1])
+            self._wait_for("placement")
+            self._start(*apis[2:], *services, *computes)
+            for name in _APIS:
+                self._wait_for(name)
+            target = log_in("Nova", self._login, [process.pid for process in processes])
+            wait_until(lambda: self._has_all_hosts(target), shortest=1.0)
+            yield target
+        finally:
+            for group in (computes, [*services, *apis]):  # compute services need the conductors until they end
+                end(process for process in group if process.is_started)
+
+    def _get_template(self) -> str:
+        return "{scheme}://" + self._url("cell1").partition("://")[2]
+
+    def _get_file(self, program: str) -> Path:
+        service = program.partition("-")[0]
+        return self._directory / "etc" / ("glance-api.conf" if service == "glance" else f"{service}.conf")
+
+    def _configure(self, driver: str) -> None:
+        values = {f"{name}_database": with_driver(self._url(name), driver) for name in _DATABASES}
+        values |= {f"{name}_url": url for name, url in self._urls.items()}
+        values |= {"directory": str(self._directory), "venv": str(VENV), "transport_url": self._transport_url}
+        values |= {"memcached_port": str(self._ports["memcached"]), "credentials": _CREDENTIALS.format_map(values)}
+        for file in map(self._get_file, _APIS):
+            text = "".join((_HERE / "conf" / name).read_text() for name in ("shared.conf", file.name))
+            file.write_text(text.format_map(values))
+
+    def _run(self, program: str, *words: str) -> None:
+        command = [str(VENV / "bin" / program), "--config-file", str(self._get_file(program)), *words]
+        done = subprocess.run(command, capture_output=True, text=True)
+        if done.returncode:
+            logged = "".join(file.read_text() for file in self._directory.glob(f"log/{program}*"))
+            raise RuntimeError(f"{program} {words[0]} has failed: {(done.stdout + done.stderr + logged)[-2000:]}")
+
+    def _build_api(self, name: str) -> Process:
+        words = ["--master", "--processes=2", "--enable-threads", "--lazy-apps", "--need-app", "--die-on-term"]
+        words += ["--thunder-lock", "--buffer-size=65535", "--disable-logging", "--set=start-time=0"]
+        words += [f"--http-socket=127.0.0.1:{self._ports[name]}", "--add-header=Connection: close"]
+        words += [f"--pythonpath={_HERE}", f"--module={_APIS[name][2]}:application"]
+        return Process(name, words, self._directory, [str(VENV / "bin/uwsgi")])
+
+    def _build_service(self, name: str, program: str) -> Process:
+        words = ["--config-file", str(self._get_file(program))]
+        return Process(name, words, self._directory, [str(VENV / "bin" / program)])
+
+    def _build_compute(self, host: str) -> Process:
+        state = self._directory / "state" / host
+        state.mkdir(exist_ok=True)
+        (state / "compute_id").write_text(str(uuid.uuid5(uuid.NAMESPACE_DNS, f"{host}-0")))
+        (state / "host.conf").write_text(f"[DEFAULT]\nhost = {host}\nstate_path = {state}\n")
+        process = self._build_service(host, "nova-compute")
+        process.more("--config-file", str(state / "host.conf"))
+        return process
+
+    def _start(self, *processes: Process) -> None:
+        environment = {f"OS_{name.upper()}_CONFIG_DIR": str(self._directory / "etc") for name in _APIS}
+        for process in processes:
+            process.start(**environment, OS_NEUTRON_CONFIG_FILES="neutron.conf")
+
+    def _wait_for(self, name: str) -> None:
+        def responds() -> bool:
+            with suppress(OSError):
+                return Api(self._urls[name]).send("GET", "/")[0] < 500
+            return False
+
+        wait_until(responds, shortest=0.5)
+
+    def _create_catalog(self) -> None:
+        """Register the services, and let the administrator be their service user."""
+        if self._has_catalog:
+            return
+        token, details = issue_token(self._urls["keystone"], self._login)
+        keystone = Api(self._urls["keystone"], token)
+        role = keystone.call("GET", "/roles?name=service")["roles"][0]["id"]
+        keystone.call("PUT", f"/projects/{details['project']['id']}/users/{details['user']['id']}/roles/{role}")
+        for name in _APIS.keys() - {"keystone"}:
+            body = {"service": {"name": name, "type": _APIS[name][0]}}
+            service = keystone.call("POST", "/services", body)["service"]["id"]
+            endpoint = {"service_id": service, "interface": "public", "url": self._urls[name]}
+            keystone.call("POST", "/endpoints", {"endpoint": endpoint})
+        self._has_catalog = True
+
+    def _has_all_hosts(self, target: Target) -> bool:
+        """Map the hosts to their cell, and return whether all are up and can take servers."""
+        with suppress(RequestFailed):
+            if count_usable_hosts(target) == AGENTS * HOSTS:
+                self._run("nova-manage", "cell_v2", "discover_hosts")
+                hosts = target.compute().call("GET", "/os-hypervisors")["hypervisors"]
+                return sum(host["state"] == "up" for host in hosts) == AGENTS * HOSTS
+        return False
+
+
+@contextmanager
+def install(directory: Path) -> Iterator[Nova]:
+    """Create the databases and files of a deployment, and delete the databases after the block."""
+    with virtual_host() as transport_url, databases("mariadb", _DATABASES, "CHARACTER SET utf8mb3") as url:
+        nova = Nova(directory, url, transport_url)
+        nova.cache.start()
+        try:
+            nova.create_tables()
+            yield nova
+        finally:
+            end([nova.cache])
