@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import logging
-import threading
 from collections.abc import Mapping
 
 from kilonova.bus.notifications import Notifications
 from kilonova.compute.notifications.resources import send_service
+from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.core import clock
-from kilonova.core.concurrency import threads
 from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.db.queries import services
 from kilonova.sql.engine import Database
-from kilonova.sql.transient_errors import log_failure
-
-LOG = logging.getLogger(__name__)
 
 CONDUCTOR = {"nova-conductor": "conductor"}
 SCHEDULER = {"nova-scheduler": "scheduler"}
 
 
-class Heartbeat:
+class Heartbeat(PeriodicJob):
     """A thread that writes the heartbeats of this process's services (conductor, scheduler) to the database.
 
     binaries: maps each service's binary name to its RPC topic.
@@ -38,12 +33,11 @@ class Heartbeat:
         report_interval: float = 10,
         notifications: Notifications | None = None,
     ) -> None:
-        self._cell, self._host, self._binaries, self._interval = cell, host, dict(binaries), report_interval
+        self._cell, self._host, self._binaries = cell, host, dict(binaries)
         self._notifications = notifications or Notifications(None)
         self._rows: tuple[int, ...] = ()
         self._last_success = clock.utcnow()
-        self._stopping = threading.Event()
-        self._thread: threading.Thread | None = None
+        super().__init__("heartbeat", self.beat, report_interval)
 
     def start(self) -> None:
         """Register the services and send heartbeats from a thread."""
@@ -52,13 +46,11 @@ class Heartbeat:
         for service in self._list_for_notifications():
             if service.id in self._rows and service.id not in known:
                 send_service(self._notifications, "create", service)
-        self._thread = threads.start("heartbeat", self._loop)
+        super().start()
 
     def stop(self) -> None:
         """Stop the heartbeats. The services count as down after `service_down_time`."""
-        self._stopping.set()
-        if self._thread is not None:
-            self._thread.join(timeout=10)
+        super().stop()
         clock.set_outage(None)
 
     def beat(self) -> None:
@@ -79,10 +71,3 @@ class Heartbeat:
             return []
         with self._cell.read() as connection:
             return services.list_services(connection, host=self._host)
-
-    def _loop(self) -> None:
-        while not self._stopping.wait(self._interval):
-            try:
-                self.beat()
-            except Exception as error:
-                log_failure(LOG, error, "The heartbeat of %s on %s failed", ", ".join(self._binaries), self._host)

@@ -8,7 +8,6 @@ sent synchronously, not through the notification queue, because billing depends 
 from __future__ import annotations
 
 import logging
-import threading
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -16,14 +15,13 @@ from kilonova.bus.notification_sender import Sender
 from kilonova.bus.notifications import Notifications
 from kilonova.compute.notifications.server_events import NOTIFICATIONS, build_notification
 from kilonova.compute.notifications.server_snapshot import read_context
-from kilonova.core import clock, context, ids
+from kilonova.conductor.periodic_job import PeriodicJob
+from kilonova.core import clock, context
 from kilonova.core.audit_period import AuditPeriod
-from kilonova.core.concurrency import threads
 from kilonova.core.server import Server
 from kilonova.db.queries import usage_audits
 from kilonova.db.queries.usage_audits import DONE, RUNNING, UsageAudit
 from kilonova.sql.engine import Database
-from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -33,23 +31,15 @@ _RETENTION: Final = timedelta(days=400)
 _BATCH: Final = 100  # servers
 
 
-class UsageAuditor:
-    """A conductor's thread that runs the usage audit for the hosts of its cell."""
+class UsageAuditor(PeriodicJob):
+    """A conductor's thread that runs the usage audit for the hosts of its cell.
+
+    It stops after the current batch of servers. Another conductor, or the next start, continues.
+    """
 
     def __init__(self, cell: Database, period: AuditPeriod, notifications: Notifications) -> None:
         self._cell, self._period, self._notifications = cell, period, notifications
-        self._stop = threading.Event()
-        self._thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        """Start the background thread that runs the instance usage audit."""
-        self._thread = threads.start("usage-audit", self._loop)
-
-    def stop(self) -> None:
-        """Stop after the current batch of servers. Another conductor, or the next start, continues."""
-        self._stop.set()
-        if self._thread is not None:
-            self._thread.join(10.0)
+        super().__init__("usage-audit", self.audit, _INTERVAL, jitter=0.2)
 
     def audit(self) -> None:
         """Send the last period's `instance.exists` notifications for each host that has not been audited yet."""
@@ -64,20 +54,12 @@ class UsageAuditor:
         try:
             for host in pending:
                 record = records.get(host) or usage_audits.begin(self._cell, host, start, end)
-                if record is not None and not self._stop.is_set():
+                if record is not None and not self._stopping.is_set():
                     self._audit_host(sender, start, end, record)
         finally:
             sender.close()
         with self._cell.write() as connection:
             usage_audits.delete_before(connection, end - _RETENTION)
-
-    def _loop(self) -> None:
-        while not self._stop.wait(_INTERVAL * ids.uniform(0.8, 1.2)):
-            try:
-                with context.preserved():
-                    self.audit()
-            except Exception as error:
-                log_failure(LOG, error, "The usage audit failed and will continue")
 
     @staticmethod
     def _is_abandoned(record: UsageAudit) -> bool:
@@ -86,7 +68,7 @@ class UsageAuditor:
     def _audit_host(self, sender: Sender, start: datetime, end: datetime, first: UsageAudit) -> None:
         record: UsageAudit | None = first._replace(instances=0, errors=0)
         stored, after = first, 0
-        while record is not None and record.state == RUNNING and not self._stop.is_set():
+        while record is not None and record.state == RUNNING and not self._stopping.is_set():
             with self._cell.read() as connection:
                 servers = usage_audits.list_servers(connection, first.host, start, end, after, _BATCH)
             errors = sum(not self._send(sender, server, (start, end)) for server in servers)

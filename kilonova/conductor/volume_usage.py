@@ -8,7 +8,6 @@ disks to volumes.
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Final
@@ -18,39 +17,27 @@ from kilonova.bus.diagnostics import DiskUse
 from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.compute.api_context import ApiContext
-from kilonova.core import clock, context, ids
-from kilonova.core.concurrency import threads
+from kilonova.conductor.periodic_job import PeriodicJob
+from kilonova.core import clock, context
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import volume_usages
 from kilonova.db.queries.volume_usages import ServerWithVolumes
 from kilonova.sql.engine import Database
-from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
 _RETENTION: Final = timedelta(days=30)  # the totals of a server that is off for longer restart at zero
 
 
-class VolumeUsagePoller:
+class VolumeUsagePoller(PeriodicJob):
     """A conductor's thread that polls the hosts of its cell for volume usage.
 
     interval: seconds between polls.
     """
 
     def __init__(self, api: ApiContext, cell: Database, notifications: Notifications, interval: int) -> None:
-        self._api, self._cell, self._notifications, self._interval = api, cell, notifications, interval
-        self._stop = threading.Event()
-        self._thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        """Start the background thread that polls the hosts for volume usage."""
-        self._thread = threads.start("volume-usage", self._loop)
-
-    def stop(self) -> None:
-        """Stop after the current server."""
-        self._stop.set()
-        if self._thread is not None:
-            self._thread.join(10.0)
+        self._api, self._cell, self._notifications = api, cell, notifications
+        super().__init__("volume-usage", self.send, interval, jitter=0.1)
 
     def send(self) -> int:
         """Poll the usage of all volumes and send the notifications. Returns the number of volumes reported."""
@@ -63,21 +50,13 @@ class VolumeUsagePoller:
             volume_usages.delete_before(connection, clock.utcnow() - _RETENTION)
         return count
 
-    def _loop(self) -> None:
-        while not self._stop.wait(self._interval * ids.uniform(0.9, 1.1)):
-            try:
-                with context.preserved():
-                    self.send()
-            except Exception as error:
-                log_failure(LOG, error, "The usage of volumes could not be sent and will be next time")
-
     def _list_servers(self) -> Iterator[ServerWithVolumes]:
         after = 0
         while True:
             with self._cell.read() as connection:
                 batch = volume_usages.list_server_page(connection, after)
             for server in batch:
-                if self._stop.is_set():
+                if self._stopping.is_set():
                     return
                 yield server
             if not batch:

@@ -50,7 +50,13 @@ class _CellCache:
         self.hosts: dict[str, HostRow] = {}  # by provider uuid
         self.uuid_of: dict[str, str] = {}  # host name to provider uuid
         self.seen: dict[str, datetime] = {}  # agent to last heartbeat
+        self.presumed_up: dict[str, datetime] = {}  # agent to a later time, during a broker outage
         self.metrics_counts: dict[str, int] = {}  # agent to the number of its last metrics that were read
+
+    def has_working_broker(self) -> bool:
+        """Return whether the cell has agents, and one has sent a heartbeat since they were last presumed up."""
+        latest = max(self.seen.values(), default=None)
+        return latest is not None and all(presumed < latest for presumed in self.presumed_up.values())
 
     def update(self, rows: Sequence[HostRow], read: Iterable[str]) -> bool:
         """Add or replace the cached database rows of hosts, and return whether anything changed.
@@ -204,9 +210,9 @@ class HostCache:
 
     def _refresh_cell(self, uuid: str, cell: _CellCache, now: float) -> bool:
         database = self._databases.database(uuid)
-        seen, metrics_counts = queries.get_agent_activity(database)
-        changed = seen != cell.seen
-        cell.seen = seen
+        seen, metrics_counts, presumed_up = queries.get_agent_activity(database)
+        changed = seen != cell.seen or presumed_up != cell.presumed_up
+        cell.seen, cell.presumed_up = seen, presumed_up
         measured = [agent for agent, count in metrics_counts.items() if cell.metrics_counts.get(agent) != count]
         if measured and cell.hosts:
             changed = cell.update(queries.list_hosts_of_agents(database, uuid, measured), ()) or changed
@@ -267,9 +273,12 @@ class HostCache:
     def _build_snapshot(self) -> HostSnapshot:
         hosts: dict[str, HostRow] = {}
         seen: dict[str, datetime] = {}
+        working = [cell for cell in self._cells.values() if cell.has_working_broker()]
         for cell in self._cells.values():
             hosts.update(cell.hosts)
             seen.update(cell.seen)
+        for cell in working or self._cells.values():  # a new server should not wait for a broker if it need not
+            seen.update(cell.presumed_up)
         return HostSnapshot(hosts, seen, self._aggregates, self._lacks_cell())
 
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
+from kilonova.bus.notifications import Notifications
 from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import API, CELL0
 from kilonova.cells.cell_urls import find_configured_cell
+from kilonova.compute.api_context import ApiContext
 from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
+from kilonova.conductor.broker_outage import BrokerOutageMonitor
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
+from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
 from kilonova.conductor.service import Conductor
@@ -25,6 +30,7 @@ from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import denormalized_table_checks
+from kilonova.sql.engine import Database
 from kilonova.wiring.metrics import create_meters
 from kilonova.wiring.process_components import Cloud, Part, create_process, mount_apps
 from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
@@ -87,11 +93,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
             notifications=notifier,
         )
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
-        parts.append(Heartbeat(database, conductor_name, CONDUCTOR, conf.report_interval, notifier))
-        if conf.instance_usage_audit:
-            parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
-        if conf.volume_usage_poll_interval > 0:
-            parts.append(VolumeUsagePoller(api, database, notifier, conf.volume_usage_poll_interval))
+        parts += _create_cell_jobs(conf, api, database, conductor_name, notifier)
     process_meters = create_meters(conf)
     reconcilers = ReconcilerLoop(api, meters=process_meters)
     if API in journals:
@@ -100,6 +102,18 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     parts += [reconcilers] if API in journals else []
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
     return _create_process(conf, instance, parts, shared, process_meters)
+
+
+def _create_cell_jobs(
+    conf: Any, api: ApiContext, cell: Database, name: str, notifier: Notifications
+) -> Iterator[PeriodicJob]:
+    yield Heartbeat(cell, name, CONDUCTOR, conf.report_interval, notifier)
+    if conf.broker_outage_grace_period:
+        yield BrokerOutageMonitor(cell, api.bus, api.settings.service_down_time, conf.broker_outage_grace_period)
+    if conf.instance_usage_audit:
+        yield UsageAuditor(cell, api.settings.usage_audit_period, notifier)
+    if conf.volume_usage_poll_interval > 0:
+        yield VolumeUsagePoller(api, cell, notifier, conf.volume_usage_poll_interval)
 
 
 def _build_name(conf: Any, shared: RegionConnections, instance: int) -> str:

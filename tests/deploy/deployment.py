@@ -311,6 +311,15 @@ def _peers(made: Deployment) -> Iterator[Process]:
         yield peers_.placement(directory, made.url("placement"), made.ports.placement, identity)
 
 
+def add_one_of_each(made: Deployment) -> None:
+    made.add("embedded", "embedded")
+    made.add("placement", "placement", "--port", str(made.ports.placements[0]))
+    made.add("api", "api", "--port", str(made.ports.apis[0]))
+    made.add("conductor", "conductor")
+    made.add("scheduler", "scheduler")
+    made.agent(1)
+
+
 def add_two_of_each(made: Deployment) -> None:
     made.add("embedded", "embedded")
     for number in (1, 2):

@@ -5,7 +5,7 @@ import base64
 import pytest
 
 from kilonova.core import ids
-from tests.deploy.deployment import HOSTS, deployment
+from tests.deploy.deployment import HOSTS, add_one_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers
 from tests.http.compute.cloud import PASSWORD
 from tests.scenario.running_cloud import boot, image, network, wait_for_status
@@ -16,15 +16,6 @@ pytestmark = pytest.mark.full
 
 PRIVATE = "private-text"
 USER_DATA = base64.b64encode(PRIVATE.encode()).decode()
-
-
-def add_one_of_each(made):
-    made.add("embedded", "embedded")
-    made.add("placement", "placement", "--port", str(made.ports.placements[0]))
-    made.add("api", "api", "--port", str(made.ports.apis[0]))
-    made.add("conductor", "conductor")
-    made.add("scheduler", "scheduler")
-    made.agent(1)
 
 
 def test_a_trace_survives_the_broker_and_a_killed_conductor(tmp_path, monkeypatch):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.http.server.settings import ServerSettings
-from tests.deploy.deployment import HOSTS, Deployment, deployment
+from tests.deploy.deployment import HOSTS, add_one_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers, clear
 from tests.http.compute.interfaces import attach, listed
 from tests.scenario.running_cloud import NETWORK, boot, network
@@ -17,15 +17,6 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.full
 
 OPTIONS = "[DEFAULT]\nrpc_response_timeout = 600\nservice_down_time = 600\n[simulated]\nfaults = vif@1\n"
-
-
-def add_one_of_each(made: Deployment) -> None:
-    made.add("embedded", "embedded")
-    made.add("placement", "placement", "--port", str(made.ports.placements[0]))
-    made.add("api", "api", "--port", str(made.ports.apis[0]))
-    made.add("conductor", "conductor")
-    made.add("scheduler", "scheduler")
-    made.agent(1)
 
 
 def test_a_hung_agent_delays_only_the_requests_that_need_it(tmp_path: Path) -> None:

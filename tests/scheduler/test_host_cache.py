@@ -248,6 +248,31 @@ def test_heartbeats_are_read_with_the_check(cloud: Cloud, hands: ManualClock) ->
     assert store.get_snapshot().seen == {"agent": hands.utcnow()}
 
 
+def test_hosts_without_a_broker_are_presumed_up_only_if_no_other_cell_has_a_broker(cloud, hands, tmp_path):
+    (tmp_path / "other").mkdir()
+    other, uuid, before = Cloud(tmp_path / "other"), ids.new_uuid(), hands.utcnow()
+    cloud._cells[uuid] = other.cell
+    cloud.add_hosts("a")
+    store = HostCache(cloud)
+
+    def check_after(database, statement):
+        with database.write() as connection:
+            connection.execute(statement)
+        hands.sleep(CHECK_EVERY)
+        return store.get_snapshot().seen["agent"]
+
+    agents, during = cell_schema.agents, clock.after(0.5)
+    row = {"uuid": uuid, "name": "cell2", "transport_url": "none:", "database_connection": "none:"}
+    assert check_after(cloud.cell, agents.update().values(presumed_up_at=during)) == during
+    assert check_after(cloud.api, api_schema.cell_mappings.insert().values(row)) == during
+    second = agents.insert().values(id="second", epoch=1, version=1, last_seen_up=before)
+    assert check_after(other.cell, second) == before
+    assert check_after(other.cell, agents.update().values(presumed_up_at=during)) == during
+    assert check_after(other.cell, agents.update().values(last_seen_up=hands.utcnow())) == before
+    assert check_after(cloud.cell, second.values(last_seen_up=hands.utcnow())) == during  # the cell recovers
+    other.close()
+
+
 @pytest.mark.parametrize("change", ["add", "metadata", "host", "remove"])
 def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, hands: ManualClock, change: str) -> None:
     cloud.add_hosts("a", "b")

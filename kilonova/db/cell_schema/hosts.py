@@ -19,6 +19,7 @@ agents = sa.Table(
     sa.Column("report_count", sa.Integer, nullable=False, default=0),
     sa.Column("last_seen_up", Timestamp, nullable=False),
     sa.Column("metrics_count", sa.BigInteger, nullable=False, server_default="0"),  # rises when new metrics are stored
+    sa.Column("presumed_up_at", Timestamp),  # set during a broker outage; it counts as a heartbeat
 )
 
 services = sa.Table(

@@ -9,15 +9,16 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema import compute_nodes, instance_actions, instances, services
-from kilonova.db.queries.compute_nodes import LAST_SEEN, WITH_SERVICES
+from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
+from kilonova.db.queries.compute_nodes import WITH_SERVICES
 from kilonova.sql.connection import Connection
 
 _N, _S, _I, _A = compute_nodes.c, services.c, instances.c, instance_actions.c
 _EXISTS = _I.deleted == sa.false()
-_LAST_SEEN = sa.type_coerce(LAST_SEEN, _S.last_seen_up.type)
+_SINCE = sa.bindparam("b_since", type_=SERVICE_UP_AT.type)
 
 _HOSTS = sa.select(
-    _N.host, _N.running_vms, _S.disabled, _S.forced_down, _LAST_SEEN,
+    _N.host, _N.running_vms, _S.disabled, _S.forced_down, SERVICE_UP_AT,
     _N.vcpus_used, _N.vcpus * _N.cpu_allocation_ratio,
     _N.memory_mb_used, _N.memory_mb * _N.ram_allocation_ratio,
     _N.local_gb_used, _N.local_gb * _N.disk_allocation_ratio,
@@ -30,9 +31,9 @@ _SERVERS = (
     .limit(sa.bindparam("b_limit", type_=sa.Integer))
 )
 _DOUBTFUL_HOSTS = (
-    sa.select(_N.host, _S.disabled, _S.disabled_reason, _S.forced_down, _LAST_SEEN)
+    sa.select(_N.host, _S.disabled, _S.disabled_reason, _S.forced_down, SERVICE_UP_AT)
     .select_from(WITH_SERVICES)
-    .where(sa.or_(_S.disabled, _S.forced_down, _LAST_SEEN.is_(None), sa.bindparam("b_since") > _LAST_SEEN))
+    .where(sa.or_(_S.disabled, _S.forced_down, SERVICE_UP_AT.is_(None), _SINCE > SERVICE_UP_AT))
 )
 _COUNT = sa.select(sa.func.count()).where(_EXISTS, _I.hidden == sa.false())
 _COUNT_IN_ERROR = _COUNT.where(_I.vm_state == "error")

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 
 from kilonova.core import json, liveness
 from kilonova.db.cell_schema import agents, compute_nodes, services
+from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.sql.connection import Connection
 
@@ -61,14 +62,13 @@ class ComputeNode:
     disabled: bool
     disabled_reason: str | None
     forced_down: bool
-    last_seen_up: datetime | None
+    up_at: datetime | None
 
     def is_up(self, now: datetime, down_time: float) -> bool:
         """Return whether the node's service is up. down_time: heartbeat timeout in seconds."""
-        return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
+        return liveness.is_up(self.up_at, now, down_time, forced_down=self.forced_down)
 
 
-LAST_SEEN = sa.func.coalesce(agents.c.last_seen_up, services.c.last_seen_up)
 WITH_SERVICES = compute_nodes.join(
     services,
     sa.and_(services.c.host == compute_nodes.c.host, services.c.binary == COMPUTE, services.c.deleted.is_(False)),
@@ -82,7 +82,7 @@ _SELECT = (
         services.c.disabled,
         services.c.disabled_reason,
         services.c.forced_down,
-        sa.type_coerce(LAST_SEEN, services.c.last_seen_up.type).label("last_seen_up"),
+        SERVICE_UP_AT.label("up_at"),
     )
     .select_from(WITH_SERVICES)
     .order_by(compute_nodes.c.id)

@@ -81,10 +81,14 @@ class AggregateRow(msgspec.Struct, frozen=True):
 
 
 class AgentActivity(NamedTuple):
-    """The time of each agent's last heartbeat, and how often it has reported metrics (if ever), by agent id."""
+    """The time of each agent's last heartbeat, and how often it has reported metrics (if ever), by agent id.
+
+    presumed_up: the later time, for agents that were presumed up during a broker outage and have not returned.
+    """
 
     heartbeats: dict[str, datetime]
     metrics_counts: dict[str, int]
+    presumed_up: dict[str, datetime]
 
 
 _NODE = compute_nodes.c
@@ -149,7 +153,7 @@ _without_service = (
     .order_by(_NODE.id)
 )
 _hosts_of_agents = _hosts.where(_SERVICE.agent.in_(sa.bindparam("agents", expanding=True)))
-_agents = sa.select(agents.c.id, agents.c.last_seen_up, agents.c.metrics_count)
+_agents = sa.select(agents.c.id, agents.c.last_seen_up, agents.c.metrics_count, agents.c.presumed_up_at)
 
 
 def _build_change_columns(table: sa.Table, *where: sa.ColumnElement[bool]) -> list[Any]:
@@ -248,7 +252,11 @@ def get_agent_activity(cell: Database) -> AgentActivity:
     """Return what shows that the agents of a cell are alive, or have reported new metrics."""
     with cell.read() as connection:
         rows = connection.execute(_agents).all()
-    return AgentActivity({agent: seen for agent, seen, _ in rows}, {agent: count for agent, _, count in rows if count})
+    return AgentActivity(
+        {agent: seen for agent, seen, _, _ in rows},
+        {agent: count for agent, _, count, _ in rows if count},
+        {agent: presumed for agent, seen, _, presumed in rows if presumed is not None and presumed > seen},
+    )
 
 
 def load_aggregates(api: Database) -> tuple[AggregateRow, ...]:

@@ -18,6 +18,7 @@ from kilonova.core import clock, ids, liveness
 from kilonova.core.errors import Conflict
 from kilonova.db.api_schema import host_mappings
 from kilonova.db.cell_schema import agents, compute_nodes, services
+from kilonova.db.queries.agent_liveness import AGENT_UP_AT
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.sql.error_kinds import is_unreachable
@@ -200,7 +201,7 @@ _SERVICES_OF = (
         services.c.version,
         services.c.disabled,
         services.c.forced_down,
-        agents.c.last_seen_up,
+        AGENT_UP_AT.label("up_at"),
     )
     .select_from(services.outerjoin(agents, agents.c.id == services.c.agent))
     .where(
@@ -299,7 +300,7 @@ def _belongs_to_other(row: Any, agent: str, now: datetime, down_time: float | No
     """
     if down_time is None or row.agent in (None, agent):
         return False
-    return liveness.is_up(row.last_seen_up, now, down_time, forced_down=bool(row.forced_down))
+    return liveness.is_up(row.up_at, now, down_time, forced_down=bool(row.forced_down))
 
 
 def _check_identities(connection: Connection, nodes: Sequence[Mapping[str, Any]]) -> tuple[set[str], set[str]]:
@@ -363,7 +364,7 @@ def _build_service_row(host: str, agent: str, version: int, enable: bool) -> dic
 # -- which agent serves a host
 
 _AGENT_OF = (
-    sa.select(agents.c.id, agents.c.epoch, agents.c.last_seen_up, services.c.forced_down)
+    sa.select(agents.c.id, agents.c.epoch, AGENT_UP_AT.label("up_at"), services.c.forced_down)
     .select_from(services.join(agents, agents.c.id == services.c.agent))
     .where(services.c.host == sa.bindparam("host"), services.c.binary == COMPUTE, services.c.deleted.is_(False))
 )
@@ -372,7 +373,7 @@ _AGENT_OF = (
 class HostAgent(NamedTuple):
     """The compute agent that serves a host: its message bus address, and its epoch, which grows with each restart.
 
-    alive: its last heartbeat is recent.
+    alive: its last heartbeat is recent, or it is presumed up during a broker outage.
     up: it is alive, and the host is not forced down.
     """
 
@@ -388,7 +389,7 @@ def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent
     row = connection.execute(_AGENT_OF, {"host": host}).first()
     if row is None:
         return None
-    alive = liveness.is_up(row.last_seen_up, clock.utcnow(), down_time)
+    alive = liveness.is_up(row.up_at, clock.utcnow(), down_time)
     return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive, bool(row.forced_down))
 
 

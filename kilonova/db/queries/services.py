@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from kilonova.core import clock, ids, liveness
 from kilonova.core.errors import NotFound
 from kilonova.db.cell_schema import agents, services
+from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -30,6 +31,7 @@ class Service:
     """A service record, as in the os-services API.
 
     last_seen_up: the last heartbeat (of its agent, if it has one).
+    up_at: the same, or a later time at which it was presumed up during a broker outage.
     updated_at: the last heartbeat or change.
     """
 
@@ -45,12 +47,13 @@ class Service:
     version: int
     report_count: int
     last_seen_up: datetime | None
+    up_at: datetime | None
     created_at: datetime
     updated_at: datetime | None
 
     def is_up(self, now: datetime, down_time: float) -> bool:
         """Return whether the service is up. down_time: heartbeat timeout in seconds."""
-        return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
+        return liveness.is_up(self.up_at, now, down_time, forced_down=self.forced_down)
 
 
 _SEEN = sa.func.coalesce(agents.c.last_seen_up, services.c.last_seen_up)
@@ -68,6 +71,7 @@ _SELECT = (
         services.c.version,
         sa.func.coalesce(agents.c.report_count, services.c.report_count).label("report_count"),
         sa.type_coerce(_SEEN, services.c.last_seen_up.type).label("last_seen_up"),
+        SERVICE_UP_AT.label("up_at"),
         services.c.created_at,
         services.c.updated_at,
     )

@@ -198,18 +198,13 @@ def test_a_handler_that_takes_too_long_is_no_answer_and_a_long_call_may_take_lon
     release.set()
 
 
-def test_a_lost_heartbeat_is_given_up_in_time_for_the_next_one_to_keep_the_host_up(monkeypatch):
+def test_a_lost_heartbeat_is_given_up_in_time_for_the_next_one_to_keep_the_host_up(bus):
     conf = load([], {"transport_url": "rabbit://127.0.0.1:1/"})
-    bus, prepared = AmqpBus(conf), {}
-
-    def lose(**options):
-        prepared.update(options)
-        raise RpcTimeout(topic="conductor", name="agent_beat", seconds=options["timeout"])
-
-    monkeypatch.setattr(bus._client, "prepare", lose)
+    assert AmqpBus(conf)._timeouts["heartbeat"] + 3 * conf.report_interval < conf.service_down_time
+    bus._timeouts.update(short=86400, heartbeat=1)  # the test would hang if it waited for the first
+    bus.serve("conductor", {"agent_beat": lambda ctx, r: calls.HeartbeatReply()})()  # its queue is left
     with pytest.raises(RpcTimeout):
         bus.call(calls.agent_beat, calls.AgentHeartbeat("a1", 1, 1))
-    assert prepared["timeout"] + 3 * conf.report_interval < conf.service_down_time
 
 
 def test_a_long_call_whose_server_dies_ends_long_before_its_time(bus: AmqpBus) -> None:

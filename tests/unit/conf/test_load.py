@@ -132,7 +132,7 @@ def test_a_line_that_cannot_be_parsed_is_not_quoted(tmp_path, line):
 
 # Options of ours that Nova's own list does not have: Kilonova's.
 OURS = {
-    ("DEFAULT", "ignored_options"), ("DEFAULT", "restrict_zones"),
+    ("DEFAULT", "ignored_options"), ("DEFAULT", "restrict_zones"), ("DEFAULT", "broker_outage_grace_period"),
     ("DEFAULT", "sqlite_synchronous"), ("DEFAULT", "password_keys"), ("api", "page"),
     ("scheduler", "decisions_kept"), ("scheduler", "decisions_kept_seconds"),
     ("scheduler", "log_hosts"), ("scheduler", "request_filters"), ("filter_scheduler", "project_tags_allowed"),

@@ -1,0 +1,69 @@
+"""Keeps a cell's hosts up while the broker cannot deliver their heartbeats, and while they reconnect afterwards.
+
+If no agent of the cell sends a heartbeat, the conductor sends one itself, as an agent that does not exist. A reply
+shows that the agents are at fault. Without a reply they are presumed up, in the database, so that all processes agree.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from contextlib import suppress
+from typing import Final
+
+from kilonova.bus import calls
+from kilonova.bus.interface import Bus
+from kilonova.conductor.periodic_job import PeriodicJob
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
+from kilonova.core.errors import Unavailable
+from kilonova.db.queries import agent_liveness
+from kilonova.sql.engine import Database
+
+LOG = logging.getLogger(__name__)
+
+_CHECKS_PER_DOWN_TIME: Final = 6
+_PROBE: Final = calls.AgentHeartbeat("", 0, 0)
+
+
+class BrokerOutageMonitor(PeriodicJob):
+    """A conductor's thread that detects broker outages.
+
+    down_time: seconds without a heartbeat after which a host is down.
+    grace_period: the most seconds by which an outage extends that time.
+    """
+
+    def __init__(self, cell: Database, bus: Bus, down_time: float, grace_period: float) -> None:
+        self._cell, self._bus, self._down_time, self._grace_period = cell, bus, down_time, grace_period
+        self._missing = 0  # agents that were presumed up at the last check
+        self._probe: threading.Thread | None = None
+        self._replied = threading.Event()
+        super().__init__("broker-outage", self.check, down_time / _CHECKS_PER_DOWN_TIME)
+
+    def check(self) -> None:
+        """Presume agents up during an outage, and afterwards for as long as more of them return."""
+        outage = self._are_all_silent() and not self._is_broker_delivering()
+        if outage:
+            agent_liveness.presume_up(self._cell, self._down_time, self._grace_period)
+        elif not self._missing:
+            return
+        before, self._missing = self._missing, agent_liveness.count_presumed_up(self._cell, self._down_time)
+        if self._missing and not before:
+            LOG.warning("The broker delivers no heartbeats: %s agents are presumed up", self._missing)
+        if not outage and 0 < self._missing < before:
+            agent_liveness.presume_up(self._cell, self._down_time, self._grace_period, only_again=True)
+
+    def _are_all_silent(self) -> bool:
+        latest = agent_liveness.get_latest_heartbeat(self._cell)
+        return latest is not None and self._interval < clock.age(latest) <= self._grace_period
+
+    def _is_broker_delivering(self) -> bool:
+        if self._probe is None or not self._probe.is_alive():  # a call blocks until the broker is reachable
+            self._replied.clear()
+            self._probe = threads.start("broker-probe", self._send_probe)
+        return self._replied.wait(self._interval / 2)
+
+    def _send_probe(self) -> None:
+        with suppress(Unavailable):
+            self._bus.call(calls.agent_beat, _PROBE)
+            self._replied.set()
