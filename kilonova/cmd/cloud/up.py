@@ -262,7 +262,7 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
         with _translate_start_errors(settings):
             directory.write("state.json", (directory.read("state.json") or {}) | file)
     if cloud.only_files:
-        run_token.enable()
+        run_token.enable_if_gil()
     try:
         with _translate_start_errors(settings), log.copy_records(notices):
             threads.guard_start_up(cloud.start)

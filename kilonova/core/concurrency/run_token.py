@@ -10,6 +10,7 @@ Processes whose statements and requests go to other processes do not use the tok
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -42,6 +43,12 @@ def enable() -> None:
     """Enable the run token, a lock that lets only one thread of this process work at a time."""
     global _enabled
     _enabled = True
+
+
+def enable_if_gil() -> None:
+    """Enable the run token, unless Python runs without the GIL, so that its threads can use several cores."""
+    if getattr(sys, "_is_gil_enabled", lambda: True)():
+        enable()
 
 
 def disable() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Iterator
 
@@ -33,6 +34,14 @@ class Holder:
         with run_token.hold():
             self.began.set()
             self.end.wait(LONG)
+
+
+@pytest.mark.parametrize("gil", [True, False])
+def test_free_threaded_python_does_not_use_the_token(monkeypatch, gil):
+    monkeypatch.setattr(sys, "_is_gil_enabled", lambda: gil, raising=False)
+    run_token.disable()
+    run_token.enable_if_gil()
+    assert run_token.is_enabled() is gil
 
 
 def test_one_thread_at_a_time_holds_the_token(monkeypatch: pytest.MonkeyPatch) -> None:
