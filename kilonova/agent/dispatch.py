@@ -16,7 +16,7 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -24,10 +24,11 @@ import msgspec
 
 from kilonova.agent.claims import Claims
 from kilonova.agent.commands import COMMANDS, Command, CommandUnfinished
+from kilonova.agent.overtaken_power import OvertakenPowerCommands
 from kilonova.agent.persistent_state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.calls import CommandReport
-from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.guest_commands import CommandId, guest_power, guest_reboot
 from kilonova.bus.interface import Bus, NoConsumer
 from kilonova.core import context, phases, tracing
 from kilonova.core.concurrency.pool import Pool
@@ -48,6 +49,7 @@ class _Job:
     command: Command
     asked: Any
     ctx: Context
+    corrects: bool = False  # the command has run, and its effect is to be undone
 
 
 @dataclass(slots=True, eq=False)
@@ -86,6 +88,7 @@ class Dispatcher:
         self._in_flight: dict[str, CommandId] = {}
         self._queues: dict[str, _ServerQueue] = {}
         self._removals: dict[tuple[str, str], _Job] = {}  # by server and host: the last one that overtook a command
+        self._overtaken_power = OvertakenPowerCommands(driver)
         self._pools: dict[str, Pool] = {}
         if not driver.quick:
             self._pools = {
@@ -147,12 +150,19 @@ class Dispatcher:
             self._in_flight[ticket.id] = ticket  # the report goes out under the newest epoch
             if repeated:
                 return
-            queue = self._queues.get(ticket.server)
-            if queue is not None and not job.command.row.urgent:
-                queue.jobs.append(job)
-                return
-            queue = self._queues[ticket.server] = self._create_queue(job, queue)
-        self._run_queue(queue)
+            queue = self._add_to_queue(job)
+        if queue is not None:
+            self._run_queue(queue)
+
+    def _add_to_queue(self, job: _Job) -> _ServerQueue | None:
+        """Queue a job, and return its queue if that is new and has to be run. The caller holds the lock."""
+        server = job.asked.ticket.server
+        queue = self._queues.get(server)
+        if queue is not None and not job.command.row.urgent:
+            queue.jobs.append(job)
+            return None
+        queue = self._queues[server] = self._create_queue(job, queue)
+        return queue
 
     def _refuse_overridden(self, job: _Job) -> None:
         """Report a command as failed, because a later workflow has cancelled the workflow that sent it.
@@ -179,10 +189,12 @@ class Dispatcher:
         passed.passed = True
         if passed.running and job.command.removes and not passed.jobs[0].command.removes:
             self._removals[job.asked.ticket.server, job.asked.ticket.host] = job
+        if passed.running and job.command.row is guest_reboot and passed.jobs[0].command.row is guest_power:
+            self._overtaken_power.add(passed.jobs[0].asked.ticket)
         for waiting in list(passed.jobs)[passed.running :]:
             passed.jobs.remove(waiting)
             if waiting.asked.ticket.workflow == job.asked.ticket.workflow:
-                del self._in_flight[waiting.asked.ticket.id]
+                self._in_flight.pop(waiting.asked.ticket.id, None)
             else:
                 queue.jobs.append(waiting)
         return queue
@@ -211,7 +223,7 @@ class Dispatcher:
                 return False
             job = queue.jobs[0]
             queue.running = True
-            if not job.command.removes:
+            if not job.command.removes and not job.corrects:
                 self._removals.pop((job.asked.ticket.server, job.asked.ticket.host), None)
         with context.preserved():  # the user's token must not remain with the thread
             job.ctx.update_store()
@@ -226,6 +238,7 @@ class Dispatcher:
                 del self._queues[job.asked.ticket.server]
         if queue.passed:
             self._remove_again(job)
+            self._correct_power(job)
         elif transient_error is not None:
             self._defer(transient_error, partial(self._run_queue, queue))
             return False
@@ -243,6 +256,14 @@ class Dispatcher:
                 LOG.error("A guest of server %s may be left on %s: %s", ticket.server, ticket.host, error)
             self._on_usage_changed(ticket.host)
 
+    def _correct_power(self, job: _Job) -> None:
+        """Queue the correction of an overtaken job that has ended, if it is a power command."""
+        with self._lock:
+            is_power = job.asked.ticket in self._overtaken_power
+            queue = self._add_to_queue(replace(job, corrects=True)) if is_power and not self._stopping else None
+        if queue is not None:
+            self._run_queue(queue)
+
     def _defer(self, error: TryAgain, retry: Callable[[], None]) -> None:
         if not isinstance(error, CommandUnfinished):
             LOG.warning("Command deferred after a transient error: %s", error.text)
@@ -251,6 +272,9 @@ class Dispatcher:
 
     def _run(self, job: _Job) -> TryAgain | None:
         """Run a job and report its result. Return the transient error instead if the job must be retried."""
+        if job.corrects:
+            self._overtaken_power.correct(job.asked.ticket)
+            return None
         with self._lock:
             ticket = self._in_flight[job.asked.ticket.id]  # a resent command has the newer epoch
         report = earlier = None
@@ -289,6 +313,7 @@ class Dispatcher:
             LOG.exception("Command %s for server %s failed", ticket.id, ticket.server)
             report = CommandReport(ticket, False, error_code="internal", error=f"{type(error).__name__}: {error}")
         report = msgspec.structs.replace(report, phases=spent)
+        self._overtaken_power.record(job.command.row, report)
         self._state.store_result(report)
         if job.command.moves_usage:
             self._on_usage_changed(ticket.host)

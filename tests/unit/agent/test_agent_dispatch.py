@@ -424,3 +424,44 @@ def test_a_report_goes_to_the_conductor_of_the_workflow_and_to_any_if_that_fails
     assert sorted(received) == ["c1", "c2", "c3"]
     send("s4", "in another cell")
     assert len(received) == 4
+
+
+@pytest.mark.parametrize(
+    ("late", "afterwards", "expected"),
+    [
+        ("suspended", None, states.RUNNING),
+        ("shutdown", "paused", states.POWER_PAUSED),
+        ("running", "suspended", states.POWER_SUSPENDED),
+        ("running", "shutdown", states.SHUTDOWN),
+        ("shutdown", "pack", states.SHUTDOWN),  # the guest may run on another host by now
+    ],
+)
+def test_a_power_command_that_takes_effect_after_a_hard_reboot_is_undone(desk, late, afterwards, expected):
+    begun, go, power = threading.Event(), threading.Event(), desk.driver.power
+
+    def stall_once(*arguments):
+        if not begun.is_set():
+            begun.set()
+            assert go.wait(60)
+        return power(*arguments)
+
+    def send(row, message):
+        desk.send(row, message)
+        wait_until(lambda: message.ticket in [report.ticket for report in desk.reports if report.ok])
+
+    send(guest_commands.guest_spawn, spawn("s1"))
+    desk.driver.quick, desk.driver.power = False, stall_once
+    desk.restart()
+    desk.send(guest_commands.guest_power, Power(ticket(step="late", workflow="w2"), late))
+    assert begun.wait(60)
+    send(guest_commands.guest_reboot, Reboot(ticket(step="reboot", workflow="w3"), spawn("s1").guest))
+    if afterwards == "pack":
+        pack = ticket(step="pack", workflow="w4")
+        send(guest_commands.guest_pack, guest_commands.MigrateDiskAndPowerOff(pack, "m1", Power(pack, "shutdown")))
+    elif afterwards:
+        send(guest_commands.guest_power, Power(ticket(step="next", workflow="w4"), afterwards))
+    go.set()
+    wait_until(lambda: "late" in [report.ticket.step for report in desk.reports])
+    wait_until(lambda: not desk.dispatch._overtaken_power._overtaken)
+    desk.dispatch.stop()
+    assert desk.driver.guest("sim-0001", "s1").power_state == expected
