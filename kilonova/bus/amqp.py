@@ -196,7 +196,8 @@ class AmqpBus:
         """
         _check_reachable(self._addresses, self._brokers)
         LOG.info("Connecting to the message broker at %s", self._brokers)
-        probe = self._client.prepare(topic=_PROBE_TOPIC, timeout=self._timeouts["short"])
+        # The pool keeps the connection. Its heartbeat thread uses these retries too, and blocks senders meanwhile.
+        probe = self._client.prepare(topic=_PROBE_TOPIC, timeout=self._timeouts["short"], retry=self._retries)
         with self._translate_rejections(), suppress(messaging.MessageUndeliverable):
             self._check_queues()
             probe.call({}, _METHOD, message="")

@@ -41,7 +41,7 @@ class CellBuses:
         self._lock = threading.Lock()
         self._opening: dict[str, threading.Lock] = {}
         self._opened: dict[str, Bus] = {}
-        self._wakeups: dict[str, BackgroundQueue[Callable[[], None]]] = {}
+        self._wakeups: dict[str | None, BackgroundQueue[Callable[[], None]]] = {}
 
     def connect(self) -> None:
         """Connect the process's own bus. Other buses are opened on first use."""
@@ -58,8 +58,9 @@ class CellBuses:
                 cell_events = Events(tuple(event for event in request.events if event.database == cell))
                 self.get_bus(cell).cast(calls.deliver_events, cell_events, to=to, ctx=ctx)
             return
-        if isinstance(request, WakeWorkflow) and (address := self._address_of(request.database)) is not None:
-            self._get_wakeups(address).add(lambda: self.get_bus(request.database).cast(row, request, to=to, ctx=ctx))
+        if isinstance(request, WakeWorkflow):
+            queue = self._get_wakeups(self._address_of(request.database))
+            queue.add(lambda: self.get_bus(request.database).cast(row, request, to=to, ctx=ctx))
             return
         self._route(row, request, to).cast(row, request, to=to, ctx=ctx)
 
@@ -86,8 +87,8 @@ class CellBuses:
                 self._opened[address] = self._open(address)
             return self._opened[address]
 
-    def _get_wakeups(self, address: str) -> BackgroundQueue[Callable[[], None]]:
-        """Return the queue of wake-ups for the conductors at another broker, which may hang.
+    def _get_wakeups(self, address: str | None) -> BackgroundQueue[Callable[[], None]]:
+        """Return the queue of wake-ups for the conductors at a broker, which may hang. None is the process's own.
 
         No request or workflow waits for them, because conductors also poll their database for new workflows.
         """

@@ -7,17 +7,20 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 from oslo_config import cfg
 
 from kilonova.bus import amqp, calls, queue_manager
 from kilonova.bus.amqp import AmqpBus, build_messaging_options
-from kilonova.bus.interface import BrokerUnreachable, NoConsumer, RpcTimeout
+from kilonova.bus.interface import BrokerUnavailable, BrokerUnreachable, NoConsumer, RpcTimeout
 from kilonova.conf.load import ConfigError, load
 from kilonova.core import log
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
-from tests.rabbitmq import remove_queues
+from tests.deploy.balancer import Balancer
+from tests.rabbitmq import free_ports, remove_queues
+from tests.support.waiting import wait_until
 
 URL = "rabbit://user:hidden@127.0.0.1:5672/vhost"
 QUESTION = calls.GetConsoleOutput("h1", "s1")
@@ -233,3 +236,17 @@ def test_an_address_is_served_once_by_a_bus_and_can_be_again_after_it_stopped(bu
     stop()
     bus.serve("agent", handlers, address="a2")
     assert bus.call(calls.console_output, QUESTION, to="a2").output == "again"
+
+
+def test_a_clients_send_fails_although_the_heartbeat_thread_has_noticed_the_outage_first(rabbit_url, tmp_path, caplog):
+    port, file = urlsplit(rabbit_url).port, tmp_path / "kilonova.conf"
+    proxy = Balancer(free_ports(1)[0], [port])
+    proxy.start()
+    file.write_text("[oslo_messaging_rabbit]\nheartbeat_timeout_threshold = 3\n")
+    bus = AmqpBus(load([file], {"transport_url": rabbit_url.replace(f":{port}/", f":{proxy.port}/")}), for_clients=True)
+    bus.connect()
+    proxy.stop()
+    wait_until(lambda: any(record.getMessage().startswith("Connection failed") for record in caplog.records))
+    with pytest.raises(BrokerUnavailable):  # or the test hangs
+        bus.cast(calls.hosts_changed, calls.HostsChanged())
+    bus.close()

@@ -68,12 +68,11 @@ def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, hear
     assert [one[1].database for one in heard["amqp://two"].got] == ["c2"]
 
 
-def test_a_wake_up_does_not_wait_for_the_broker_of_another_cell(
-    buses: CellBuses, heard: dict[str, RecordingBus]
-) -> None:
-    hung, responds = buses.get_bus("c1"), threading.Event()
-    hung.cast = lambda *_, **__: responds.wait(60)
-    for database in ("c1", "c1", "c2"):
+@pytest.mark.parametrize("first", ["api", "c1"])
+def test_a_wake_up_does_not_wait_for_a_broker(buses: CellBuses, heard: dict[str, RecordingBus], first: str) -> None:
+    hung, responds = buses.get_bus(first), threading.Event()
+    hung.cast = lambda *_, **__: responds.wait()
+    for database in (first, first, "c2"):
         buses.cast(calls.wake_workflow, calls.WakeWorkflow(database, "w"))
     wait_until(lambda: "amqp://two" in heard and heard["amqp://two"].got, 30)
     responds.set()
