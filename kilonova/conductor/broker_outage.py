@@ -50,6 +50,8 @@ class BrokerOutageMonitor(PeriodicJob):
         before, self._missing = self._missing, agent_liveness.count_presumed_up(self._cell, self._down_time)
         if self._missing and not before:
             LOG.warning("The broker delivers no heartbeats: %s agents are presumed up", self._missing)
+        elif before and not self._missing:
+            LOG.warning("No agents are presumed up any longer: they have sent a heartbeat, or are down")
         if not outage and 0 < self._missing < before:
             agent_liveness.presume_up(self._cell, self._down_time, self._grace_period, only_again=True)
 

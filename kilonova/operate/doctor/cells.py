@@ -90,7 +90,7 @@ def _check_agents(conf: Any, api: Database, cell: Database, info: RegionInfo) ->
     enabled = [service for service in compute_services if not (service.disabled or service.forced_down)]
     if not enabled:
         raise CheckFailed("All hosts are disabled or forced down.", "openstack compute service set --enable --up")
-    up = [service.host for service in enabled if service.is_up(now, down_after)]
+    up = [service.host for service in enabled if liveness.is_up(service.last_seen_up, now, down_after)]
     info.hosts += up
     mapped = {host for _, _, host in registry.list_hosts(api)}
     if unmapped := [host for host in up if host not in mapped]:
