@@ -10,9 +10,11 @@ import sqlalchemy as sa
 from kilonova.bus.guest_commands import guest_power, guest_reboot
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.lookup import find
+from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.server import Server
+from kilonova.core.server import BlockDevice, Server
 from kilonova.db import cell_schema
+from kilonova.db.queries import block_devices
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.scenarios import booted, remove, request_action, run_with_kills
@@ -145,3 +147,15 @@ def results(cloud: Cloud, uuid: str) -> dict[str, str]:
     with cloud.files["cell1"].read() as c:
         rows = c.execute(sa.select(a.action, e.result).where(e.action_id == a.id, a.instance_uuid == uuid))
         return {row.action: row.result for row in rows}
+
+
+def test_a_hard_reboot_leaves_out_a_volume_whose_attachment_has_not_been_created(cloud):
+    (uuid,) = booted(cloud)
+    server = get_live_servers(cloud)[uuid][1]
+    volume = BlockDevice(uuid=ids.new_uuid(), source_type="volume", destination_type="volume", volume_id=ids.new_uuid())
+    with cloud.files["cell1"].write() as connection:  # as the request leaves it before it calls the volume service
+        block_devices.insert(connection, uuid, [volume])
+    request_action(cloud, uuid, "reboot-hard")
+    cloud.run()
+    assert results(cloud, uuid)["reboot"] == "Success"
+    assert volume.volume_id not in [disk.volume_id for disk in cloud.driver.spec(server.host, uuid).disks]

@@ -13,7 +13,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.instance_names import format_instance_name
 from kilonova.core.pci.requests import from_json
-from kilonova.core.server import DISK_POOL, OWNER_PROJECT_NAME, OWNER_USER_NAME, Server, ServerExtra
+from kilonova.core.server import DISK_POOL, OWNER_PROJECT_NAME, OWNER_USER_NAME, BlockDevice, Server, ServerExtra
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import AnyRun, Parked
@@ -103,7 +103,7 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         return None
     if (pause := guest_shares.load_for_start(api, run)) is not None:
         return pause
-    mapped = block_devices.list_for_server(database, run.subject)
+    mapped = [device for device in block_devices.list_for_server(database, run.subject) if not _is_unreserved(device)]
     attachments = {
         device.uuid: api.volumes.show_attachment(None, device.attachment_id)  # an administrator's project has no rights
         for device in mapped
@@ -118,6 +118,11 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
     run.note(_NOTE, connections)
     return None
+
+
+def _is_unreserved(device: BlockDevice) -> bool:
+    """Return whether a volume is being attached, and has no attachment yet. If that fails, nothing is detached."""
+    return bool(device.volume_id) and not (device.attachment_id or device.connection_info or device.boot_index == 0)
 
 
 def has_refreshed_connections(run: AnyRun) -> bool:
