@@ -332,6 +332,20 @@ def test_a_users_port_that_a_failed_build_has_kept_is_unbound(cloud):
     assert cloud.network.show_port(own)["device_id"] == ""
 
 
+def test_a_port_is_rebound_from_a_host_that_a_move_has_tried_but_not_from_an_unused_alternate(cloud):
+    (uuid,) = booted(cloud)
+    source = server_of(cloud, uuid).host
+    move_requests.migrate_to_an_alternate(cloud, uuid)
+    cloud.run()
+    server = server_of(cloud, uuid)
+    tried, *unused = sorted(set(cloud.driver.hosts()) - {source, server.host})
+    own = server.network_info[0]["id"]
+    for host, expected in ((tried, server.host), (unused[0], unused[0])):
+        bind(cloud, own, uuid, host)
+        run_twice(cloud, "ports")
+        assert cloud.network.show_port(own)["binding:host_id"] == expected
+
+
 def test_moves_are_completed_beyond_the_limit(clouds):
     cloud = clouds(settings=settings(max_affected_servers=0))
     (uuid,) = booted(cloud, devices=from_volume())

@@ -12,6 +12,8 @@ from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.db.queries import build_requests, journal_history, leak_evidence, servers
 from kilonova.db.queries.leak_evidence import JournalEntry
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.moves.scheduling import SCHEDULE
 from kilonova.workflows.steps import unreleased_resources
 
 
@@ -55,6 +57,15 @@ def was_in_last_migration(api: ApiContext, server: str, host: str) -> bool:
         with cell.database.read() as connection:
             if host in leak_evidence.get_last_migration_hosts(connection, server):
                 return True
+    return False
+
+
+def was_tried_by_last_move(api: ApiContext, server: str, host: str) -> bool:
+    """Return whether the server's last move that is in the journal has tried this host, and then an alternate."""
+    for workflow in reversed(list_workflows(api, server)):
+        log = state_machine.decode(workflow.log)
+        if selections := log.outputs.get(SCHEDULE.name, {}).get("selections"):
+            return any(selection["host"] == host for selection in selections[: log.attempt - 1])
     return False
 
 

@@ -83,7 +83,11 @@ def _find_missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, miss
             repair = partial(_remove_interface, api, cell, server.uuid, port)
             yield Finding(f"interface {server.uuid} {port}", text, repair, unproven=True, affects=server.uuid)
         elif (host := listed[port]["binding:host_id"]) != server.host:
-            proven = not host or leak_evidence.was_in_last_migration(api, server.uuid, host)
+            proven = (
+                not host
+                or leak_evidence.was_in_last_migration(api, server.uuid, host)
+                or leak_evidence.was_tried_by_last_move(api, server.uuid, host)
+            )
             text = (
                 f"Port {port} of server {server.uuid} is bound to {host or 'no host'}. Repair: bind it to {server.host}"
             )
