@@ -64,8 +64,10 @@ def _select_faults(kind: str, occasions: int, everywhere: bool) -> list[tuple[in
 def inject_transport_faults(walk: ScenarioRunner, scenario: Scenario, *, everywhere: bool) -> int:
     """Run a scenario repeatedly, with one transport fault each time. Returns the number of faults."""
     walk.plain(scenario)  # clients ask for some things only the first time
-    counting, findings, made = TransportFault(), Findings(scenario), 0
-    plain = walk.tell(scenario, counting)
+    findings, made = Findings(scenario), 0
+    # One run can have a request that the others lack, for example when an entry of a client's cache expires.
+    runs = [(counting, walk.tell(scenario, counting)) for counting in (TransportFault(), TransportFault())]
+    counting, plain = min(runs, key=lambda run: len(run[0].occasions["request"]))
     for kind, occasions in counting.occasions.items():
         for number, how in _select_faults(kind, len(occasions), everywhere):
             if how == "403" and occasions[number - 1].startswith("DELETE http://images/"):
