@@ -219,16 +219,16 @@ class Claims:
 
     def _get_hardware(self, host: str) -> OfferedHardware:
         """Return a host's NUMA topology and PCI devices. Identical hosts, the usual case, share a cache entry."""
-        state = self._inventory.state(host)
-        kind = (state.vcpus, state.cells, state.devices)
+        state, settings = self._inventory.state(host), self.settings.for_host(host)
+        kind = (state.vcpus, state.cells, state.devices, None if settings is self.settings else host)
         offered = self._hardware_cache.get(kind)
         if offered is None:
             offered = self._hardware_cache[kind] = OfferedHardware(
-                hardware.build_topology(state, self.settings),
-                hardware.list_assignable_devices(state, self.settings),
+                hardware.build_topology(state, settings),
+                hardware.list_assignable_devices(state, settings),
                 {device.address: device for device in state.devices},
-                self.settings.report_in_placement,
-                self.settings.packing_host_numa_cells_allocation_strategy,
+                settings.report_in_placement,
+                settings.packing_host_numa_cells_allocation_strategy,
             )
         return offered
 

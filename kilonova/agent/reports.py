@@ -159,7 +159,8 @@ class Reporter:
             state = replace(state, full=True) if host in self._full else state
             if not always and self._computed.get(host) == (state, used, free, self._fingerprints.get(host)):
                 continue
-            record = inventory.build_host_report(self._inventory.identity(host), state, used, self._settings, free)
+            identity, settings = self._inventory.identity(host), self._settings.for_host(host)
+            record = inventory.build_host_report(identity, state, used, settings, free)
             # Without monitors the report must be sent again, because it removes the stored metrics.
             fingerprint = inventory.fingerprint_report(record) + (b"" if self._monitor is None else b"metrics")
             self._computed[host] = state, used, free, fingerprint

@@ -26,6 +26,7 @@ from kilonova.agent.commands import (
     list_guests,
 )
 from kilonova.agent.consoles import open_console
+from kilonova.agent.copied_providers import CopiedProviderTracker
 from kilonova.agent.dispatch import Dispatcher
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.key_checks import KeyChecks
@@ -109,7 +110,8 @@ class Agent:
         self._hosts: Sequence[str] = need(driver, Inventory).hosts()
         self._claims = Claims(driver, settings, placement)
         self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
-        self._tracker = ResourceTracker(placement, driver, self._state, settings)
+        tracker = CopiedProviderTracker if settings.copied_providers else ResourceTracker
+        self._tracker = tracker(placement, driver, self._state, settings)
         self._dispatcher = Dispatcher(
             bus,
             driver,

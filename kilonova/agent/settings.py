@@ -32,6 +32,8 @@ class AgentSettings:
     If an allocation ratio is None, the ratio already in Placement is kept, and a new provider gets the initial ratio.
 
     console_proxies: the public proxy URL of each enabled console type.
+    by_host: the settings of hosts whose reservations, ratios, CPU sets and devices differ from these.
+    copied_providers: the hosts' resource providers are a copy of another cloud's, and are not derived from the hosts.
     """
 
     report_interval: float = option("DEFAULT.report_interval")
@@ -70,6 +72,12 @@ class AgentSettings:
     max_disk_devices_to_attach: int = option("compute.max_disk_devices_to_attach")
     report_only: bool = option("reconcilers.report_only")
     compute_monitors: tuple[str, ...] = option("DEFAULT.compute_monitors")
+    by_host: Mapping[str, AgentSettings] = field(default_factory=dict)
+    copied_providers: bool = False
+
+    def for_host(self, host: str) -> AgentSettings:
+        """Return the settings that describe a host's capacity and hardware."""
+        return self.by_host.get(host, self)
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:

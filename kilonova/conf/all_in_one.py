@@ -14,6 +14,7 @@ from kilonova.core import ids
 
 if TYPE_CHECKING:
     from kilonova.conf.cloud_file import CloudFile
+    from kilonova.conf.twin import Twin
 
 DEFAULT_HOST = "127.0.0.1"
 DEFAULT_PORT = 8774
@@ -28,6 +29,13 @@ LOOPBACK_PUBLIC_CIDR = "127.101.0.0/16"  # any user may listen on these addresse
 MAX_QEMU_HOSTS = 64  # each has a range of ports for migrations
 KEY_PAIR = "kilonova"
 NAMESPACE_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ssh/id_ed25519"  # in the state directory
+
+TWIN_ARCHIVE, TWIN_OPTIONS, TWIN_DESCRIPTION = "twin.zip", "twin.conf", "twin.json"
+"""The files of a twin of Nova in the state directory.
+
+The archive has the databases and guests as they were copied; the first start and each reset unpack it. The options come
+from nova.conf. The description (`conf.twin.Twin`) is written last, so a directory with it has a complete twin.
+"""
 
 
 @dataclass(frozen=True)
@@ -76,6 +84,7 @@ class AllInOneSettings:
     temporary: discard the state when the process ends, as for such a cloud.
 
     cloud_file: applied to a new or reset cloud and, with `apply_cloud_file`, at this start in any case.
+    twin: the cloud is a twin of Nova's. Its options are then the first of `config_files`.
     """
 
     host: str
@@ -95,6 +104,7 @@ class AllInOneSettings:
     use_qemu: bool = False
     cloud_file: CloudFile | None = None
     apply_cloud_file: bool = False
+    twin: Twin | None = None
 
     @property
     def project(self) -> str:

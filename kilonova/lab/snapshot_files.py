@@ -14,6 +14,8 @@ import os
 import re
 import shutil
 import subprocess
+import zipfile
+import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -91,9 +93,11 @@ class StateFiles:
     """The state files and snapshots in one cloud's directory.
 
     durable: sync changes to disk so that they survive a power failure.
+    initial: a ZIP archive with the state before the first start, if that is not empty.
     """
 
-    def __init__(self, directory: Path, *, durable: bool = True) -> None:
+    def __init__(self, directory: Path, *, durable: bool = True, initial: Path | None = None) -> None:
+        self._initial = initial
         self._directory, self._snapshots, self._durable = directory, directory / "snapshots", durable
 
     def read_start_history(self) -> StartHistory:
@@ -206,6 +210,7 @@ class StateFiles:
         with self._open_draft() as draft:
             if name is None:
                 (draft / _STARTS).write_bytes(msgspec.json.encode(StartHistory(self.read_start_history().origin)))
+                self._unpack_initial(draft)
             else:
                 self._copy_snapshot(self._read_manifest(name), draft)
             self.require_free_space()
@@ -234,6 +239,15 @@ class StateFiles:
             (here / _ARRIVING).rmdir()
             self._sync(here)
         self._clean_up()
+
+    def _unpack_initial(self, draft: Path) -> None:
+        if self._initial is None:
+            return
+        try:
+            with zipfile.ZipFile(self._initial) as archive:
+                archive.extractall(draft)
+        except (FileNotFoundError, zipfile.BadZipFile, zlib.error) as error:
+            raise SnapshotUnusable(name=self._initial.name, reason="it is missing or damaged") from error
 
     def _copy_snapshot(self, snapshot: CloudSnapshot, draft: Path) -> None:
         name, folder = snapshot.name, self._get_snapshot_dir(snapshot.name)

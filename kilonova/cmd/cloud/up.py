@@ -14,7 +14,6 @@ import re
 import resource
 import shlex
 import signal
-import socket
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -23,10 +22,11 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import certificate, qemu_guests, state_dir, up_option_types
+from kilonova.cmd.support import certificate, nova_twin, qemu_guests, state_dir, up_option_types
 from kilonova.cmd.support.banner import build_banner
 from kilonova.cmd.support.client_files import write_client_files
 from kilonova.cmd.support.detach import run_in_background
+from kilonova.cmd.support.listening_port import AddressInUse, find_free_port
 from kilonova.cmd.support.signals import SignalEvent
 from kilonova.cmd.support.state_dir import StateDir
 from kilonova.conf.all_in_one import (
@@ -39,6 +39,7 @@ from kilonova.conf.all_in_one import (
     MAX_QEMU_HOSTS,
     QEMU,
     SIMULATED,
+    TWIN_OPTIONS,
     AllInOneSettings,
     Certificate,
     Secrets,
@@ -50,6 +51,7 @@ from kilonova.http.server.sockets import get_systemd_port
 
 if TYPE_CHECKING:
     from kilonova.conf.cloud_file import CloudFile
+    from kilonova.conf.twin import Twin
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
@@ -57,15 +59,6 @@ _FILE_LOGGERS = ("kilonova.conf.review", "kilonova.core.log", "kilonova.http.pol
 _START_LOGGERS = ("kilonova.agent.provider_config", "kilonova.wiring.standalone.all_in_one")
 _MIN_OPEN_FILES = 256
 """An idle cloud has 80 open files, mostly databases. Client connections may use half of the limit."""
-
-
-class AddressInUse(errors.Conflict):
-    code = "address_taken"
-    message = "Port {port} of {host} is taken: stop what listens there, or choose another port with --port."
-
-
-class AddressUnusable(errors.Invalid):
-    code, message = "address_unusable", "Kilonova cannot listen on port {port} of {host}: {reason}."
 
 
 class ImmutableOptionChanged(errors.Conflict):
@@ -142,6 +135,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="FILE",
         help="configuration file in nova.conf format; repeatable",
     )
+    nova_twin.configure(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -151,8 +145,9 @@ def run(arguments: argparse.Namespace) -> int:
         raise FileLimitTooLow(needed=_MIN_OPEN_FILES, limit=limit)
     config_files = tuple(_require_readable(path.absolute()) for path in arguments.config_file)
     own_certificate = certificate.from_arguments(arguments)
-    port = get_systemd_port() or _find_free_port(arguments.host, arguments.port)
+    port = get_systemd_port() or find_free_port(arguments.host, arguments.port)
     path = state_dir.get_path(arguments)
+    nova_twin.check_arguments(arguments, path)
     _check_guests(arguments, path)
     file = _read_cloud_file(arguments, path)
     if arguments.fresh:
@@ -161,11 +156,19 @@ def run(arguments: argparse.Namespace) -> int:
     def choose_certificate(folder: Path) -> Certificate | None:
         return certificate.ensure_generated(folder / "tls", arguments.host) if arguments.tls else own_certificate
 
-    def serve(become_ready: Callable[[], None]) -> int:
-        os.umask(0o077)  # databases and logs are for their owner only
+    def try_twin(options: Path, twin: Twin) -> None:
+        _try_files(arguments, file, path, (options, *config_files), choose_certificate, twin)
+
+    def acquire() -> StateDir:
+        if arguments.from_nova:
+            return nova_twin.create(arguments, path, try_twin)
         if arguments.cloud_file or (arguments.fresh and config_files):
             _try_files(arguments, file, path, config_files, choose_certificate)
-        with state_dir.acquire(path, fresh=arguments.fresh) as directory:
+        return state_dir.acquire(path, fresh=arguments.fresh)
+
+    def serve(become_ready: Callable[[], None]) -> int:
+        os.umask(0o077)  # databases and logs are for their owner only
+        with acquire() as directory:
             settings = _build_settings(arguments, directory, port, config_files, file)
             settings = replace(settings, certificate=choose_certificate(path))
             try:
@@ -222,6 +225,7 @@ def _try_files(
     path: Path,
     config_files: tuple[Path, ...],
     choose_certificate: Callable[[Path], Certificate | None],
+    twin: Twin | None = None,
 ) -> None:
     """Start a temporary cloud with the user's files, so that a mistake in them leaves the real cloud untouched."""
     from kilonova.wiring.standalone.up_process import try_settings
@@ -242,6 +246,7 @@ def _try_files(
             config_files=config_files,
             cloud_file=file,
             certificate=choose_certificate(Path(folder)),
+            twin=twin,
         )
         logging.disable()  # the real start reports the same warnings
         try:
@@ -270,7 +275,8 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
             authority = settings.certificate.authority if settings.certificate else None
             write_client_files(directory.path, cloud.base_url, settings.secrets, authority, settings.project)
             process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
-            if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in settings.config_files):
+            given = settings.config_files[1:] if settings.twin else settings.config_files
+            if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in given):
                 process["config_options"] = options
             directory.write("process.json", process)
         lines = build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
@@ -382,6 +388,8 @@ def _build_settings(
             raise ImmutableOptionChanged(path=str(directory.path), option=option, known=stored[name])
     use_qemu = stored.get("guests", arguments.guests) == QEMU
     options = _choose_options(arguments, directory.path, stored, file)
+    if twin := nova_twin.read(directory.path):
+        options["hosts"], config_files = twin.host_count, (directory.path / TWIN_OPTIONS, *config_files)
     state = stored | options
     if file and file.hosts:  # the number applies again if a later file declares no hosts
         state["hosts"] = stored.get("hosts", DEFAULT_HOSTS)
@@ -409,6 +417,7 @@ def _build_settings(
         use_qemu=use_qemu,
         cloud_file=file,
         apply_cloud_file=arguments.cloud_file is not None,
+        twin=twin,
     )
 
 
@@ -429,27 +438,6 @@ def _stop_on_signals() -> SignalEvent:
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # `nohup` has set it to be ignored
         signal.signal(signal.SIGHUP, handle)
     return stopped
-
-
-def _find_free_port(host: str, port: int) -> int:
-    """Return `port` after checking that it is free on the host, or any free port if `port` is 0.
-
-    Raises AddressInUse or AddressUnusable.
-    """
-    try:
-        family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-        with socket.socket(family, kind, protocol) as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind(address)
-            probe.listen(1)  # with SO_REUSEADDR, `bind` succeeds on a port in use, and `listen` fails
-            return int(probe.getsockname()[1])
-    except UnicodeError as error:  # a label of the name is empty or too long
-        raise AddressUnusable(host=host, port=port, reason="that is not a valid host name") from error
-    except OSError as error:
-        if error.errno == errno.EADDRINUSE:
-            raise AddressInUse(host=host, port=port) from None
-        reason = (error.strerror or str(error)).lower()
-        raise AddressUnusable(host=host, port=port, reason=reason) from error
 
 
 def _require_readable(path: Path) -> Path:

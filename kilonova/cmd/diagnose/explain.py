@@ -21,7 +21,8 @@ class DecisionNotFound(NotFound):
     code = "no_decision"
     message = (
         "No scheduling decision about {reference} was found. Check the id. Old decisions expire, and a "
-        "request that the API rejected, for example because of a quota, never reaches the scheduler."
+        "request that the API rejected, for example because of a quota, never reaches the scheduler. Nova stores no "
+        "decisions. `kilonova simulate --server` shows how an existing server would be scheduled now."
     )
 
 

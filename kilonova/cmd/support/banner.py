@@ -30,6 +30,13 @@ def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, d
     running = qemu_guests.count_running(settings.state_dir) if settings.use_qemu else 0
     if running:
         task, commands = "log in to a server", ["openstack server list", f"{program} ssh SERVER"]
+    elif settings.twin:
+        task = "ask about Nova's cloud"
+        commands = [
+            f"{program} host status",
+            f"{program} capacity --flavor FLAVOR",
+            f"{program} host drain --plan HOST",
+        ]
     elif settings.cloud_file:
         task, commands = "see what the cloud has", [f"openstack {kind} list" for kind in ("flavor", "image", "network")]
     else:
@@ -54,6 +61,8 @@ def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, d
 
 def _describe_guests(settings: AllInOneSettings) -> list[str]:
     """Return the banner lines that say whether guests are simulated, emulated or run with KVM."""
+    if settings.twin:
+        return [f"It is a twin of Nova's cloud as of {settings.twin.copied_at}. Nothing that you do here reaches Nova."]
     if not settings.use_qemu:
         return ["Its servers have states, addresses and consoles, but run no operating system."]
     from kilonova.rootless import machine_probe

@@ -6,6 +6,7 @@ The directory contains:
     state.json    format of the directory, version of the program, options of the first start, and the cloud file
     secrets.json  generated passwords, readable by the owner only
     process.json  pid and URL of the running process
+    twin.*        the copy of Nova's cloud, if this cloud is its twin (see `conf.all_in_one`)
     clouds.yaml   openrc      configuration for clients, readable by the owner only
     client        a virtual environment with the openstack command, which users create; `--fresh` does not delete it
     all other files belong to `wiring`

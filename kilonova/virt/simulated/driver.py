@@ -137,6 +137,8 @@ class SimulatedDriver:
 
     def identity(self, host: str) -> HostIdentity:
         self._check_host(host)
+        if self._settings.copies:
+            return replace(self._settings.copies[host][0], booted_at=self._store.created_at)
         return HostIdentity(
             host=host,
             node=host,
@@ -151,7 +153,7 @@ class SimulatedDriver:
 
     def state(self, host: str) -> HostState:
         self._check_host(host)
-        return self._states[self._hosts[host]]
+        return self._settings.copies[host][1] if self._settings.copies else self._states[self._hosts[host]]
 
     def connector(self, host: str) -> Mapping[str, Any]:
         self._check_host(host)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import astuple, dataclass, field
 from typing import Any
 
 from kilonova.conf.settings import option, read_settings
+from kilonova.virt.host import HostIdentity, HostState
 from kilonova.virt.simulated import faults, hardware
 from kilonova.virt.simulated.cpu_load import CpuLoad
 from kilonova.virt.simulated.faults import InjectedFault
@@ -60,7 +62,10 @@ class ConsoleAddresses:
 
 @dataclass(frozen=True, slots=True)
 class SimulatedSettings:
-    """The simulated driver's settings: the number of hosts, and their size, delays and injected faults."""
+    """The simulated driver's settings: the number of hosts, and their size, delays and injected faults.
+
+    copies: the hosts of another cloud by name, which take the place of the configured ones.
+    """
 
     hosts: int = option("simulated.hosts")
     prefix: str = option("simulated.host_prefix")
@@ -74,9 +79,12 @@ class SimulatedSettings:
     link: MigrationLink = MigrationLink()
     cpu_load: CpuLoad = field(default_factory=CpuLoad)
     named_hosts: tuple[str, ...] = option("simulated.named_hosts")
+    copies: Mapping[str, tuple[HostIdentity, HostState]] | None = None
 
     def list_hosts(self) -> dict[str, Sizes]:
         """Return the size of each host by its name. Raises HardwareInvalid."""
+        if self.copies is not None:
+            return {name: Sizes(row.vcpus, row.memory_mb, row.local_gb) for name, (_, row) in self.copies.items()}
         hosts = {}
         for text in self.named_hosts:
             name, *sizes = text.split(":")

@@ -19,6 +19,7 @@ from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import calls, notifications
 from kilonova.bus.in_process import LocalBus
+from kilonova.bus.interface import Handler
 from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import Cells
 from kilonova.compute import crash_safe_call
@@ -42,6 +43,7 @@ from kilonova.core import clock, liveness
 from kilonova.core.concurrency.pool import Pool, SharedExecutor
 from kilonova.core.metrics import Meters
 from kilonova.db import api_schema, cell_schema
+from kilonova.db.queries import takeover
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
@@ -126,8 +128,8 @@ def assemble(
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
     bus = LocalBus(in_order) if in_order else LocalBus(inline=(calls.wake_workflow, calls.command_report))
-    api, cell1, directory = _create_api_context(conf, dbs, clients, cipher, bus)
-    if settings.cloud_file is None or settings.cloud_file.declared.defaults:
+    api, cell1, directory = _create_api_context(conf, settings, dbs, clients, cipher, bus)
+    if not settings.twin and (settings.cloud_file is None or settings.cloud_file.declared.defaults):
         bootstrap_flavors(api.cells.api)
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
@@ -149,8 +151,9 @@ def assemble(
     apps |= create_lab_apps(lab, embedded)
     consoles = create_console_proxy(conf, api)
     conductor = _create_conductor(conf, api, settings, in_order)
+    reports = _create_report_handlers(conf, settings, api, cell1, directory, conductor)
     parts = [
-        *_create_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor, process_meters),
+        *_create_control_plane(conf, api, cell1, reports, [*embedded_parts, hypervisors], conductor, process_meters),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases delayed responses
         dbs,
@@ -177,7 +180,8 @@ def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in
 
 
 def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
-    file = settings.cloud_file
+    file, twin = settings.cloud_file, settings.twin
+    has_own_images = settings.use_qemu or (twin is not None and twin.has_images)
     return EmbeddedSettings(
         base_url=settings.base_url,
         image_dir=settings.image_dir,
@@ -190,17 +194,17 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         meters=process_meters,
         direct=True,
         has_dataplane=settings.use_qemu,
-        starter_images=not settings.use_qemu and (file is None or file.declared.defaults),
+        starter_images=not has_own_images and (file is None or file.declared.defaults),
         declared_images=frozenset(image.name for image in file.declared.images) if file else frozenset(),
-        starter_networks=file is None or file.keeps_default_networks,
+        starter_networks=twin is None and (file is None or file.keeps_default_networks),
         cheap_hashes=settings.temporary,
     )
 
 
 def _create_api_context(
-    conf: Any, dbs: Databases, clients: Clients, passwords: PasswordCipher, bus: LocalBus
+    conf: Any, cloud: AllInOneSettings, dbs: Databases, clients: Clients, passwords: PasswordCipher, bus: LocalBus
 ) -> tuple[ApiContext, str, AgentDirectory]:
-    cells, cell1 = _prepare_cells(dbs)
+    cells, cell1 = _prepare_cells(cloud, dbs)
     directory = AgentDirectory(lambda: [cell.database for cell in cells], _get_service_down_time(conf))
     settings = replace(compute_settings.from_conf(conf), only_compute_service=True)
     api = ApiContext(
@@ -257,38 +261,54 @@ def _create_metadata_app(conf: Any, api: ApiContext, secret: str, process_meters
     )
 
 
+def _create_report_handlers(
+    conf: Any, settings: AllInOneSettings, api: ApiContext, cell1: str, directory: AgentDirectory, conductor: Conductor
+) -> dict[str, Handler]:
+    """Create the handlers of the agent's reports. Its hosts are in cell1, except in a twin."""
+
+    def create(cell: str, *, first: bool = True) -> dict[str, Handler]:
+        return AgentReports(
+            api.cells.database(cell),
+            api.cells.api,
+            cell,
+            api.bus,
+            NewHostPolicy.from_conf(conf, all_in_one=True),
+            conductor.on_heartbeat if first else None,  # which must see each heartbeat once
+            directory,
+            resume_guests=api.settings.resume_guests_state_on_host_boot,
+            notifications=api.notifications,
+        ).handlers()
+
+    if settings.twin is None:
+        return create(cell1)
+    from kilonova.wiring.standalone.twin import ReportRouter
+
+    served = list(dict.fromkeys(host.cell for host in settings.twin.hosts))
+    return ReportRouter(settings.twin, {cell: create(cell, first=cell == served[0]) for cell in served}).handlers()
+
+
 def _create_control_plane(
     conf: Any,
     api: ApiContext,
     cell1: str,
-    directory: AgentDirectory,
+    reports: dict[str, Handler],
     used: list[Any],
     conductor: Conductor,
     process_meters: Meters,
 ) -> list[Any]:
     """Return the control plane's components in start order: scheduler, conductor, then those in `used`.
 
+    reports: the handlers of the agent's reports.
     used: further components, on which the conductor's workflows depend.
     """
     cells, bus = api.cells, api.bus
     external_services = ExternalServices(api.identity, api.network, api.placement)
     scheduling = create_scheduler(conf, cells, api.placement, external_services, conf.host, api.notifications)
     notifier = api.notifications
-    reports = AgentReports(
-        cells.database(cell1),
-        cells.api,
-        cell1,
-        bus,
-        NewHostPolicy.from_conf(conf, all_in_one=True),
-        conductor.on_heartbeat,
-        directory,
-        resume_guests=api.settings.resume_guests_state_on_host_boot,
-        notifications=notifier,
-    )
     drives = config_drive.build_handlers(api, metadata_settings.from_conf(conf))
     poll_interval = conf.volume_usage_poll_interval
     period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api, meters=process_meters)
-    handlers = reports.handlers() | drives | reconcilers.handlers()
+    handlers = reports | drives | reconcilers.handlers()
     return [
         notifier,
         Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval, notifier),
@@ -318,12 +338,24 @@ def _create_agent(
     """Create the agent of all hypervisors, and the component that starts and stops it."""
     directory = settings.state_dir
     all_hosts = settings.seed is not None or settings.temporary or bool(qemu_hosts or settings.cloud_file)
-    driver = qemu_hosts.driver if qemu_hosts else open_driver(conf, directory, AgentSources(api.bus, api.images))
+    driver, agent_settings = _open_hosts(conf, settings, AgentSources(api.bus, api.images), qemu_hosts)
     if settings.temporary and isinstance(driver, SimulatedDriver):
         driver.look_each = _LAB_INCIDENT_POLL_INTERVAL
     identity = load_agent_id(directory, "all-in-one", conf.sqlite_synchronous)
-    agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
+    agent = Agent(identity, api.bus, driver, api.placement, agent_settings, directory)
     return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
+
+
+def _open_hosts(
+    conf: Any, settings: AllInOneSettings, sources: AgentSources, qemu_hosts: QemuHosts | None
+) -> tuple[Driver, AgentSettings]:
+    if settings.twin:
+        from kilonova.wiring.standalone import twin
+
+        agent_settings = twin.build_agent_settings(conf, settings.twin)
+        return twin.open_driver(conf, settings.twin, settings.state_dir, sources), agent_settings
+    driver = qemu_hosts.driver if qemu_hosts else open_driver(conf, settings.state_dir, sources)
+    return driver, AgentSettings.from_conf(conf)
 
 
 def _start_agent(agent: Agent, all_hosts: bool) -> None:
@@ -347,11 +379,17 @@ def _get_service_down_time(conf: Any) -> float:
     return liveness.get_down_time(conf.report_interval, conf.service_down_time)
 
 
-def _prepare_cells(dbs: Databases) -> tuple[Cells, str]:
+def _prepare_cells(settings: AllInOneSettings, dbs: Databases) -> tuple[Cells, str]:
     api = dbs.open_api()
     prepare(api, api_schema.metadata, "kilonova.db.migrations.api")
-    cell1_url = database_urls.get_url(dbs.conf, "database")
-    cell1 = bootstrap_cells(api, database_urls.get_cell0_url(dbs.conf), cell1_url, "local:///")
+    takeover.require_not_copy(api)
+    if settings.twin:
+        from kilonova.wiring.standalone import twin
+
+        cell1 = twin.register_cells(api, settings.twin, settings.database_dir)
+    else:
+        cell1_url = database_urls.get_url(dbs.conf, "database")
+        cell1 = bootstrap_cells(api, database_urls.get_cell0_url(dbs.conf), cell1_url, "local:///")
     cells = Cells(api, dbs.open_cell)
     for cell in cells.list_all():
         connectivity.wait(cell.database)

@@ -103,6 +103,8 @@ class Databases:
         ]
         parsed = [parse(url) for url in urls]
         named = [Path(url.database or "") for url in parsed if url.get_backend_name() == "sqlite"]
+        if self._settings.twin:
+            named += [self._settings.database_dir / name for name in self._settings.twin.cell_files.values()][1:]
         return [*named, directory / "guests.db", directory / "agent.db"]
 
     def _check_directories(self) -> None:

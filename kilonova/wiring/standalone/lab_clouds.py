@@ -174,6 +174,7 @@ class LabClouds:
             seed=seed,
             temporary=True,
             use_qemu=False,
+            twin=None,
         )
 
     def _start_cloud(self, settings: AllInOneSettings) -> ReplaceableCloud:

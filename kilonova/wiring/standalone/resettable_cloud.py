@@ -15,7 +15,7 @@ from contextvars import copy_context
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.conf.all_in_one import AllInOneSettings
+from kilonova.conf.all_in_one import TWIN_ARCHIVE, AllInOneSettings
 from kilonova.conf.overrides import Overlay
 from kilonova.core import seeded_random
 from kilonova.core.concurrency import run_token
@@ -86,7 +86,8 @@ class ReplaceableCloud:
         if options is not None:
             own_file = {"state_path": options["state_path"], "placement_database.connection": None}
             self._conf, self._placement_conf = Overlay(shared.conf, options), Overlay(shared.placement_conf, own_file)
-        self._files = StateFiles(settings.state_dir, durable=not settings.temporary)
+        initial = settings.state_dir / TWIN_ARCHIVE if settings.twin else None
+        self._files = StateFiles(settings.state_dir, durable=not settings.temporary, initial=initial)
         self._context = copy_context()  # for the cloud's threads, which must not inherit a request's context
         self._gate, self._lock = Gate(), threading.Lock()
         self._stopped = False
@@ -262,6 +263,9 @@ class ReplaceableCloud:
     def _assemble(self, checked: Callable[[], None]) -> None:
         settings = self._settings
         self._exchange_files()
+        if settings.twin and not settings.database_dir.exists():  # its first start
+            self._files.prepare(None)
+            self._exchange_files()
         databases = Databases(settings, self._conf, self._placement_conf)
         databases.check()
         checked()
@@ -273,7 +277,7 @@ class ReplaceableCloud:
         try:
             with seeded_random.use(content_seed.derive_source("start") if content_seed else None):
                 assembly = assemble(settings, self._conf, databases, self._shared, self._controls)
-            if settings.temporary and not starts.count:
+            if (settings.temporary or settings.twin) and not starts.count:
                 assembly.embedded.remove_quotas()
             self._applier = self._prepare_cloud_file(assembly)
         except BaseException:

@@ -139,6 +139,10 @@ class CloudRouter:
 
 
 def _load_conf(settings: AllInOneSettings) -> Any:
+    if settings.twin:
+        from kilonova.wiring.standalone import twin
+
+        twin.check_config(settings.config_files)
     conf = load(settings.config_files, _build_overrides(settings), warn=False)
     if conf.http.cert_file and not settings.certificate:
         raise ConfigError("[http] cert_file is for services that run alone: name the certificate with --tls-cert.")
