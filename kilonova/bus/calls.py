@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from kilonova.bus import guest_commands, live_migration, port_devices
+from kilonova.bus import adoption, guest_commands, live_migration, port_devices
 from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
@@ -469,6 +469,7 @@ caching_progress = Call("caching_progress", "agent", CacheImages, CachingProgres
 CALLS: dict[str, Call[Any, Any]] = {
     row.name: row
     for row in (
+        *vars(adoption).values(),
         *vars(guest_commands).values(),
         *vars(live_migration).values(),
         *vars(port_devices).values(),

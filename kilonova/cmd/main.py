@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import importlib
+import keyword
 import os
 import sys
 from collections.abc import Sequence
@@ -72,6 +73,10 @@ GROUPS = (
         "reconcile": "list the automatic repairs and their findings, or apply them",
         "nova-commands": "create nova-compute and Nova's other programs for installers",
     }),
+    CommandGroup("takeover", "Migrate from Nova", {
+        "import": "check, copy and compare a running Nova, and switch to Kilonova",
+        "export": "give the cloud back to Nova",
+    }),
     CommandGroup("services", "Run a single service", {
         "api": "run the Compute API",
         "placement": "run Placement, or check, repair or import its database",
@@ -134,7 +139,8 @@ def script() -> NoReturn:
 def import_command(name: str) -> ModuleType:
     """Import the module of a subcommand."""
     package = next(group.package for group in GROUPS if name in group.commands)
-    return importlib.import_module(f"kilonova.cmd.{package}.{name.replace('-', '_')}")
+    module = f"{name}_" if keyword.iskeyword(name) else name.replace("-", "_")
+    return importlib.import_module(f"kilonova.cmd.{package}.{module}")
 
 
 def _complete() -> None:

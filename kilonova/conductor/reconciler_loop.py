@@ -216,11 +216,20 @@ def _select_findings(row: Reconciler, current: Iterable[Finding], chosen_ids: Se
 
 
 class ReconcilerLoop:
-    """The thread that runs the reconcilers, with their state between runs and their repair counts."""
+    """The thread that runs the reconcilers, with their state between runs and their repair counts.
+
+    report_only: returns whether they only report for now, as with the option of that name.
+    """
 
     def __init__(
-        self, api: ApiContext, reconcilers: Sequence[Reconciler] = RECONCILERS, *, meters: Meters = OFF
+        self,
+        api: ApiContext,
+        reconcilers: Sequence[Reconciler] = RECONCILERS,
+        *,
+        meters: Meters = OFF,
+        report_only: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._report_only = report_only
         self._api, self._rows, self._meters = api, tuple(reconcilers), meters
         self._stop = threading.Event()
         self._states: dict[str, ReconcilerState] = {row.name: ReconcilerState(self._stop.wait) for row in self._rows}
@@ -245,11 +254,16 @@ class ReconcilerLoop:
         """Run one reconciler now. Returns the number of repairs."""
         with context.preserved():
             context.service_context()
-            repaired = reconcile(self._get_reconciler(name), self._api, self._states[name], self._meters)
+            repaired = reconcile(self._get_reconciler(name), self._get_api(), self._states[name], self._meters)
         if repaired:
             self.leaks[name] += repaired
             LOG.warning("Reconciler %s repaired %s leftovers, %s since the start", name, repaired, self.leaks[name])
         return repaired
+
+    def _get_api(self) -> ApiContext:
+        if self._report_only():
+            return replace(self._api, settings=replace(self._api.settings, report_only=True))
+        return self._api
 
     def _get_reconciler(self, name: str) -> Reconciler:
         for row in self._rows:
@@ -271,7 +285,7 @@ class ReconcilerLoop:
         row = self._get_reconciler(request.name)
         state = replace(self._states[request.name], facts={})
         current = list(row.find(self._api, state))
-        held = get_hold_reasons(current, self._api.settings)
+        held = get_hold_reasons(current, self._get_api().settings)
         waiting = {finding.key: get_remaining_grace(state, finding) for finding in current}
         overdue = [finding for finding in current if not waiting[finding.key]]
         if request.apply:

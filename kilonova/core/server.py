@@ -14,6 +14,8 @@ STRICT_HARDWARE: Final = "strict_hardware"
 """The key of `system_metadata` that is set on new servers: see `Server.strict_hardware`."""
 DISK_POOL: Final = "disk_pool"
 """The key of `system_metadata` that names the storage pool with the server's local disks, if they are in one."""
+EC2_ID_PREFIX: Final = "ec2_id_"
+"""Followed by the UUID of a server from Nova or of its image, a key of `system_metadata` with its number in EC2 ids."""
 OWNER_USER_NAME: Final = "owner_user_name"
 OWNER_PROJECT_NAME: Final = "owner_project_name"
 

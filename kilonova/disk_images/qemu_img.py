@@ -72,6 +72,16 @@ def resize(path: Path, format: str, size: int) -> None:
     run("resize", "-q", "-f", format, path, str(size))
 
 
+def flatten(path: Path) -> None:
+    """Copy the contents of its backing file into a qcow2 image that no guest uses, so that it needs none."""
+    run("rebase", "-q", "-f", "qcow2", "-b", "", path)
+
+
+def set_backing_file(path: Path, backing: Path) -> None:
+    """Store another path for the raw backing file of a qcow2 image that no guest uses. No data is compared."""
+    run("rebase", "-q", "-u", "-f", "qcow2", "-F", "raw", "-b", backing, path)
+
+
 def _inspect(command: str, path: Path, format: str, *accepted: int) -> bytes:
     arguments = (command, "--force-share", "--output=json", "-f", format, _format_argument(path))
     return subprocesses.run("qemu-img", *arguments, limits=_INSPECTION_LIMITS, accepted=(0, *accepted))

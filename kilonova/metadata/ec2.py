@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from kilonova.compute.servers import instance_metadata
+from kilonova.core.server import EC2_ID_PREFIX
 from kilonova.metadata.server_data import LATEST, ServerMetadata, format_listing
 
 VERSIONS = (
@@ -43,8 +44,13 @@ class MetadataEntry:
     present: Callable[[ServerMetadata], bool] = _is_always_present
 
 
-def _format_ec2_id(prefix: str, uuid: str) -> str:
-    """Return a UUID in the form of EC2's long ids: a prefix and 17 hexadecimal digits."""
+def _format_ec2_id(source: ServerMetadata, prefix: str, uuid: str) -> str:
+    """Return a UUID as a prefix and 17 hexadecimal digits, or the id that Nova gave it.
+
+    A guest that sees another instance id runs its first boot again.
+    """
+    if number := source.server.system_metadata.get(EC2_ID_PREFIX + uuid):
+        return f"{prefix}-{int(number):08x}"
     return f"{prefix}-{uuid.replace('-', '')[:17]}" if uuid else ""
 
 
@@ -65,8 +71,9 @@ def _build_block_devices(source: ServerMetadata) -> Tree:
     root = source.server.root_device_name or "/dev/vda"
     paths = {"ami": root.removeprefix("/dev/"), "root": root}
     counts = {"ebs": 0, "ephemeral": 0}
-    for device in source.data.devices:
-        if device.no_device or not device.device_name or (device.boot_index == 0 and device.source_type != "volume"):
+    for device in sorted(source.data.devices, key=lambda one: one.device_name or ""):
+        is_local_root = device.boot_index == 0 and device.destination_type != "volume"
+        if device.no_device or not device.device_name or is_local_root:
             continue
         if device.guest_format == "swap":
             paths["swap"] = device.device_name
@@ -78,10 +85,10 @@ def _build_block_devices(source: ServerMetadata) -> Tree:
 
 
 ROWS = (
-    MetadataEntry("ami-id", "1.0", lambda r: _format_ec2_id("ami", r.server.image_ref)),
+    MetadataEntry("ami-id", "1.0", lambda r: _format_ec2_id(r, "ami", r.server.image_ref)),
     MetadataEntry("ami-launch-index", "1.0", lambda r: str(r.server.launch_index)),
     MetadataEntry("ami-manifest-path", "1.0", lambda r: "(unknown)"),
-    MetadataEntry("instance-id", "1.0", lambda r: _format_ec2_id("i", r.server.uuid)),
+    MetadataEntry("instance-id", "1.0", lambda r: _format_ec2_id(r, "i", r.server.uuid)),
     MetadataEntry("hostname", "1.0", lambda r: r.hostname),
     MetadataEntry("local-ipv4", "1.0", lambda r: _get_first_ipv4(r, "fixed_ips")),
     MetadataEntry("reservation-id", "1.0", lambda r: r.server.reservation_id),
@@ -92,9 +99,9 @@ ROWS = (
     MetadataEntry("public-ipv4", "2007-01-19", lambda r: _get_first_ipv4(r, "floating_ips")),
     MetadataEntry("instance-type", "2007-08-29", lambda r: str(r.server.flavor["name"])),
     MetadataEntry("block-device-mapping", "2007-12-15", entries=_build_block_devices),
-    MetadataEntry("kernel-id", "2007-12-15", lambda r: _format_ec2_id("aki", r.server.kernel_id),
+    MetadataEntry("kernel-id", "2007-12-15", lambda r: _format_ec2_id(r, "aki", r.server.kernel_id),
         present=lambda r: bool(r.server.kernel_id)),
-    MetadataEntry("ramdisk-id", "2007-12-15", lambda r: _format_ec2_id("ari", r.server.ramdisk_id),
+    MetadataEntry("ramdisk-id", "2007-12-15", lambda r: _format_ec2_id(r, "ari", r.server.ramdisk_id),
         present=lambda r: bool(r.server.ramdisk_id)),
     MetadataEntry("placement/availability-zone", "2008-02-01", lambda r: r.data.zone or ""),
     MetadataEntry("instance-action", "2008-09-01", lambda r: "none"),

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 from kilonova.agent import hardware
@@ -14,7 +15,8 @@ from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import database_urls
 from kilonova.conf.config_files import find_option, has_location
 from kilonova.conf.errors import ConfigError
-from kilonova.conf.review import Finding, Result
+from kilonova.conf.load import load
+from kilonova.conf.review import Finding, Result, Review, review
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core import log, log_config
 from kilonova.core.errors import KilonovaError
@@ -30,6 +32,27 @@ from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.wiring.drivers import find_factory
 
 _CONTROL: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
+
+
+def review_files(files: Sequence[Path], services: Collection[str]) -> Review:
+    """Return what becomes of each option of configuration files in some services. Nothing is connected."""
+    try:
+        conf = load(files, warn=False)
+        placement = load(files, application="placement", warn=False)
+    except ConfigError as error:
+        return Review((Finding("", "", "invalid", str(error)),))
+    # Some distributions set the driver in a file of their own, so a file with a [libvirt] group is checked for it.
+    found, driver = review(conf, services), conf.compute_driver or "simulated"
+    if not conf.compute_driver and any(finding.key.startswith("libvirt.") for finding in found.findings):
+        driver = "libvirt.LibvirtDriver"
+        found = review(conf, services, driver=driver)
+    stopping = {finding.key for finding in found.findings if finding.result == "stops"}
+    problems = dict.fromkeys(
+        problem for problem in check_settings(conf, placement, services, driver) if problem.key not in stopping
+    )
+    keys = {problem.key for problem in problems}
+    others = (finding for finding in found.findings if finding.result != "applied" or finding.key not in keys)
+    return Review((*others, *problems))
 
 
 def check_settings(conf: Any, placement: Any, services: Collection[str], driver: str) -> Iterator[Finding]:

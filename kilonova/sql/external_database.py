@@ -1,4 +1,4 @@
-"""Read-only access to another service's database, in one snapshot transaction."""
+"""Access to another service's database in one transaction: a read-only snapshot, or a writable one."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from sqlalchemy.engine import URL, Connection
 from sqlalchemy.pool import NullPool
 
 from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable
+from kilonova.sql.engine import JSON_CODEC
 from kilonova.sql.error_kinds import format_error, is_unreachable
 from kilonova.sql.urls import create_engine, mask_password, parse
 
@@ -37,6 +38,18 @@ def open_snapshot(address: str) -> Iterator[Connection]:
 
 
 @contextmanager
+def open_for_writing(address: str) -> Iterator[Connection]:
+    """Yield a connection whose transaction is rolled back unless the caller commits it. Raises as `open_snapshot`."""
+    url = parse(_DRIVER.sub(r"\1:", address))
+    engine = create_engine(url, poolclass=NullPool)
+    try:
+        with translate_errors(url), engine.connect() as connection:
+            yield connection
+    finally:
+        engine.dispose()
+
+
+@contextmanager
 def translate_errors(url: URL) -> Iterator[None]:
     """Convert SQLAlchemy's errors to DatabaseUnreachable or DatabaseRejected, with the driver's message."""
     try:
@@ -50,7 +63,7 @@ def _create_engine(url: URL) -> sa.Engine:
     if url.get_backend_name() == "sqlite":
         return _create_sqlite_engine(url)
     options = {"postgresql_readonly": True} if url.get_backend_name() == "postgresql" else {}
-    engine = create_engine(url, poolclass=NullPool, isolation_level="REPEATABLE READ")
+    engine = create_engine(url, poolclass=NullPool, isolation_level="REPEATABLE READ", **JSON_CODEC)
     return engine.execution_options(**options)
 
 
@@ -61,6 +74,6 @@ def _create_sqlite_engine(url: URL) -> sa.Engine:
     def connect() -> sqlite3.Connection:
         return sqlite3.connect(path, uri=True, isolation_level=None, timeout=30)
 
-    engine = create_engine(url, poolclass=NullPool, creator=connect)
+    engine = create_engine(url, poolclass=NullPool, creator=connect, **JSON_CODEC)
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
     return engine

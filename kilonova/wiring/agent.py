@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from kilonova.agent.image_sources import AgentSources
 from kilonova.agent.persistent_state import load_agent_id
@@ -12,7 +12,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
 from kilonova.wiring.broker import open_bus
-from kilonova.wiring.drivers import open_driver
+from kilonova.wiring.drivers import LIBVIRT, open_driver
 from kilonova.wiring.key_manager import create_key_checks
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.service_users import ServiceUsers
@@ -25,6 +25,10 @@ def create_agent_service(conf: Any) -> Cloud:
     """
     directory = Path(conf.state_path)
     directory.mkdir(parents=True, exist_ok=True)
+    if conf.compute_driver == LIBVIRT:
+        from kilonova.wiring import libvirt_host
+
+        libvirt_host.adopt_if_due(conf, directory)
     bus = open_bus(conf)
     users = ServiceUsers(conf)
     placement_client, images = users.create_client("placement"), HttpImages(users.create_client("glance"))
@@ -42,4 +46,9 @@ def create_agent_service(conf: Any) -> Cloud:
         bus.connect()
         host_agent.start()
 
-    return create_process([Part(start, stop)], [])
+    guards = (
+        [libvirt_host.HostGuard(cast(Any, driver).hypervisor(conf.host), directory, bus)]
+        if conf.compute_driver == LIBVIRT
+        else []
+    )
+    return create_process([*guards, Part(start, stop)], [])

@@ -21,6 +21,7 @@ from kilonova.http.server.settings import load_server_settings
 from kilonova.sql import denormalized_table_checks
 from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.read_only import while_copy
 from kilonova.wiring.region_connections import RegionConnections, open_region
 from kilonova.wiring.webui import add_web_ui_with_keystone
 from kilonova.wiring.www_authenticate import get_auth_uri
@@ -73,6 +74,6 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiAp
     scheduler = scheduler_api.make_app(
         api, scheduler_policy, auth_uri=get_auth_uri(conf), behind=with_middleware("scheduler", scheduler_policy)
     )
-    apps = {"compute": compute, "scheduler": scheduler}
-    apis = with_request_log(mount_apps(apps, lambda: True, otherwise=compute))
+    apps = {"compute": while_copy(compute, shared.cells.api), "scheduler": while_copy(scheduler, shared.cells.api)}
+    apis = with_request_log(mount_apps(apps, lambda: True, otherwise=apps["compute"]))
     return add_web_ui_with_keystone(apis, apps, conf, shared.clients)

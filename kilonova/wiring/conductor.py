@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 from kilonova.bus.notifications import Notifications
@@ -11,6 +12,7 @@ from kilonova.cells.cell_databases import API, CELL0
 from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.notifications.server_changes import watch_servers
+from kilonova.conductor import adoption
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.broker_outage import BrokerOutageMonitor
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
@@ -23,7 +25,7 @@ from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf.http_server import build_server_url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
-from kilonova.db.queries import cell_mappings
+from kilonova.db.queries import cell_mappings, takeover
 from kilonova.db.schema_sync import require_cell
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
@@ -56,6 +58,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     """
     shared = open_region(conf, of_cell=True)
     try:
+        takeover.require_not_copy(shared.cells.api)
         cell = find_own_cell(conf, shared.cells)
         conductor_name = _build_name(conf, shared, instance)
         journals = [*(_list_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
@@ -93,15 +96,20 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
             notifications=notifier,
         )
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
+        handlers |= adoption.build_handlers(api, database)
         parts += _create_cell_jobs(conf, api, database, conductor_name, notifier)
     process_meters = create_meters(conf)
-    reconcilers = ReconcilerLoop(api, meters=process_meters)
+    reconcilers = ReconcilerLoop(api, meters=process_meters, report_only=partial(_is_taking_over, shared.cells.api))
     if API in journals:
         handlers |= reconcilers.handlers()
     parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
     parts += [reconcilers] if API in journals else []
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
     return _create_process(conf, instance, parts, shared, process_meters)
+
+
+def _is_taking_over(api: Database) -> bool:
+    return takeover.get_phase(api) == takeover.SWITCHED
 
 
 def _create_cell_jobs(

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import difflib
 import logging
-import os
 from collections.abc import Callable, Mapping
 from importlib import import_module
 from importlib.metadata import entry_points
@@ -18,13 +17,13 @@ from typing import Any, Final
 from kilonova.conf.load import DRIVER_ALIASES, ConfigError
 from kilonova.core import public_api
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.driver import Driver, HypervisorUnreachable, Sources
-from kilonova.wiring.key_manager import open_key_manager
+from kilonova.virt.driver import Driver, Sources
 
 Factory = Callable[[Any, Path, Sources], Driver]
 
 LOG = logging.getLogger(__name__)
 
+LIBVIRT: Final = "libvirt.LibvirtDriver"
 ENTRY_POINTS: Final = public_api.DRIVERS
 
 
@@ -38,46 +37,16 @@ def _create_simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
 def _create_libvirt(conf: Any, directory: Path, sources: Sources) -> Driver:
     """Create the libvirt driver for this host's system libvirtd."""
     from kilonova.virt.libvirt.driver import LibvirtDriver
-    from kilonova.virt.libvirt.host import compute_id, python_binding
-    from kilonova.virt.libvirt.host.connection import Connection
-    from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-    from kilonova.virt.libvirt.network.settings import load_os_vif_settings
-    from kilonova.virt.libvirt.privileged import as_root
-    from kilonova.virt.libvirt.settings import LibvirtSettings
+    from kilonova.virt.libvirt.host import compute_id
+    from kilonova.wiring import libvirt_host
 
-    if (reason := python_binding.get_import_error()) is not None:
-        raise ConfigError(reason)
-    settings = LibvirtSettings.from_conf(conf)
-    uri = settings.connection_uri or "qemu:///system"
-    address = settings.live_migration_inbound_addr or settings.my_ip or conf.host
-    host = Hypervisor(
-        name=conf.host,
-        connection=Connection(uri),
-        settings=settings,
-        sources=sources,
-        keys=open_key_manager(conf),
-        instances_path=Path(settings.instances_path),
-        node_uuid=compute_id.load(conf.host, directory, conf.config_file or ()),
-        peer_uri=settings.get_peer_uri(address),
-        address=address,
-        run=as_root.run,
-        os_vif=load_os_vif_settings(conf),
-    )
-    try:
-        host.connection.get()
-    except HypervisorUnreachable as error:
-        raise ConfigError(
-            f"libvirt does not answer at {uri}. Start libvirtd, and check that this user may "
-            "connect to it and that [libvirt] connection_uri is right."
-        ) from error
-    if os.geteuid() != 0 and uri.partition("?")[0].endswith("/system"):
-        as_root.enable_helper(conf.config_file or ())
-    return LibvirtDriver([host])
+    compute_id.load(conf.host, directory, conf.config_file or ())
+    return LibvirtDriver([libvirt_host.connect_for_changes(conf, directory, sources)])
 
 
 BUILTIN_DRIVERS: Final[Mapping[str, Factory]] = {
     "simulated": _create_simulated,
-    "libvirt.LibvirtDriver": _create_libvirt,
+    LIBVIRT: _create_libvirt,
 }
 
 

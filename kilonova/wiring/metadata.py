@@ -13,6 +13,7 @@ from kilonova.metadata import openstack
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.read_only import while_copy
 from kilonova.wiring.region_connections import RegionConnections, open_region
 
 LOG = logging.getLogger(__name__)
@@ -46,4 +47,5 @@ def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> W
     app = middleware.build_pipeline(
         MetadataApp(shared.create_api_context(), settings), service="metadata", settings=middleware.load_settings(conf)
     )
+    app = while_copy(app, shared.cells.api)
     return mount_apps({"metadata": app}, lambda: True, otherwise=app)

@@ -10,6 +10,7 @@ from kilonova.cells.host_discovery import HostDiscovery
 from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
 from kilonova.conf import database_urls
 from kilonova.core import liveness
+from kilonova.db.queries import takeover
 from kilonova.db.schema_sync import require_cell
 from kilonova.scheduler.plugin_data_loading import ExternalServices
 from kilonova.wiring.placement_preflight import check_placement
@@ -23,6 +24,7 @@ def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
     shared = open_region(conf)
     first_cell = next(iter(shared.cells), None)
     try:
+        takeover.require_not_copy(shared.cells.api)
         if first_cell is not None:
             require_cell(first_cell.database)
     except BaseException:

@@ -22,7 +22,9 @@ SQL_PACKAGES = (
     "kilonova/sql/",
     "kilonova/db/",
     "kilonova/placement/store/",
+    "kilonova/operate/nova/",
     "kilonova/operate/placement/",
+    "kilonova/operate/twin/",
     "kilonova/embedded/",
 )
 CLOCK_AND_RANDOM_CALLS = {

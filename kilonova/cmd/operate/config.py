@@ -9,18 +9,16 @@ import argparse
 import json
 import logging
 from collections import Counter
-from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kilonova.cmd.support import table_output
 from kilonova.cmd.support.subcommands import Subcommands
-from kilonova.conf.errors import ConfigError
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
-    from kilonova.conf.review import Finding, Review
+    from kilonova.conf.review import Finding
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -42,9 +40,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _check(arguments: argparse.Namespace) -> int:
     from kilonova.conf.config_files import format_key
+    from kilonova.operate.settings_check import review_files
 
     logging.getLogger().addHandler(logging.NullHandler())  # warnings are printed as findings
-    review = _review(arguments.files, arguments.service or PROCESSES)
+    review = review_files(arguments.files, arguments.service or PROCESSES)
     quiet = ("applied", "harmless", "ignored")
     findings = [finding for finding in review.findings if not (arguments.quiet and finding.result in quiet)]
     if arguments.format == "json":
@@ -59,30 +58,6 @@ def _check(arguments: argparse.Namespace) -> int:
         counts = Counter(finding.result for finding in review.findings)
         print(", ".join(f"{result}: {count}" for result, count in sorted(counts.items())) or "The files set no option.")
     return 2 if review.errors else 1 if review.warnings else 0
-
-
-def _review(files: list[Path], services: Collection[str]) -> Review:
-    from kilonova.conf.load import load
-    from kilonova.conf.review import Finding, Review, review
-    from kilonova.operate.settings_check import check_settings
-
-    try:
-        conf = load(files, warn=False)
-        placement = load(files, application="placement", warn=False)
-    except ConfigError as error:
-        return Review((Finding("", "", "invalid", str(error)),))
-    # Some distributions set the driver in a file of their own, so a file with a [libvirt] group is checked for it.
-    found, driver = review(conf, services), conf.compute_driver or "simulated"
-    if not conf.compute_driver and any(finding.key.startswith("libvirt.") for finding in found.findings):
-        driver = "libvirt.LibvirtDriver"
-        found = review(conf, services, driver=driver)
-    stopping = {finding.key for finding in found.findings if finding.result == "stops"}
-    problems = dict.fromkeys(
-        problem for problem in check_settings(conf, placement, services, driver) if problem.key not in stopping
-    )
-    keys = {problem.key for problem in problems}
-    others = (finding for finding in found.findings if finding.result != "applied" or finding.key not in keys)
-    return Review((*others, *problems))
 
 
 def _to_document(finding: Finding) -> dict[str, object]:

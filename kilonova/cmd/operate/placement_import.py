@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import argparse
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from kilonova.cmd.support import config_options, table_output
+from kilonova.cmd.support.progress import ProgressPrinter
 from kilonova.cmd.support.service_process import BadConfiguration
-from kilonova.core import clock
-
-_PROGRESS_INTERVAL: Final = 2.0  # seconds
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -48,7 +46,7 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     database = database_urls.open_database(conf, "placement_database")
     try:
         connectivity.wait(database, arguments.wait, report=config_options.print_notice)
-        outcome = importer.run(database, _get_source_url(arguments), how, _ProgressPrinter())
+        outcome = importer.run(database, _get_source_url(arguments), how, ProgressPrinter())
     finally:
         database.dispose()
     rows = [(row.what, row.source, row.here, row.here - row.source) for row in outcome.compared]
@@ -85,16 +83,3 @@ def _get_source_url(arguments: argparse.Namespace) -> str:
     if not conf.placement_database.connection:
         raise BadConfiguration(f"{path} has no connection in [placement_database].")
     return str(conf.placement_database.connection)
-
-
-class _ProgressPrinter:
-    """A progress callback that prints at most one line every two seconds, and the last one."""
-
-    def __init__(self) -> None:
-        self._said = clock.monotonic()
-
-    def __call__(self, what: str, done: int, of: int) -> None:
-        now = clock.monotonic()
-        if now - self._said >= _PROGRESS_INTERVAL or done >= of:
-            self._said = now
-            config_options.print_notice(f"{what}: {done} of {of}")

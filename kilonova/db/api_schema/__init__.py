@@ -17,6 +17,7 @@ from kilonova.db.api_schema.server_groups import (
     instance_group_policy,
     instance_groups,
 )
+from kilonova.db.api_schema.takeover import takeover
 from kilonova.db.journal_schema import define_journal_tables
 
 workflows, workflow_events, conductors = define_journal_tables(metadata)
@@ -48,6 +49,7 @@ __all__ = [
     "request_specs",
     "scheduler_decision_servers",
     "scheduler_decisions",
+    "takeover",
     "workflow_events",
     "workflows",
 ]

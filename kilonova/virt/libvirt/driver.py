@@ -64,6 +64,8 @@ def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         hypervisor, server = driver.hypervisor(host), _get_server_id(args)
         with errors.translate(server), keys.pruning(hypervisor, server):
+            if hypervisor.adopted:
+                hypervisor.adopted.make_permanent()
             return driver._watchers[host].run_command(server, lambda: function(hypervisor, *args, **kwargs))
 
     return method

@@ -230,3 +230,11 @@ def test_a_path_that_leads_nowhere_is_not_found(guest: Guest, path: str) -> None
 
 def test_a_path_is_normalized(guest: Guest) -> None:
     assert guest.lines("/latest/../latest") == ["meta-data/", "user-data"]
+
+
+def test_a_root_volume_that_was_made_from_an_image_is_ebs0(place: MetadataCloud, guest: Guest) -> None:
+    root = {"source_type": "image", "uuid": guest.server["image"]["id"], "boot_index": 0}
+    volume = {"destination_type": "volume", "volume_size": 1}
+    booted = place.guest(imageRef="", block_device_mapping_v2=[{"source_type": "blank"} | volume, root | volume])
+    devices = [booted.get(f"/latest/meta-data/block-device-mapping/ebs{number}") for number in (0, 1)]
+    assert devices == [b"/dev/vda", b"/dev/vdb"]

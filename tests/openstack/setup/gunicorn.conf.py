@@ -9,6 +9,7 @@ threads = 8
 timeout = 0
 graceful_timeout = 5
 keepalive = 0
+limit_request_line = 8190  # Nova lists the ports of up to 150 servers in one request
 control_socket_disable = True
 accesslog = "-"
 access_log_format = "HTTP %(t)s %(s)s %(m)s %(U)s?%(q)s %(a)s"

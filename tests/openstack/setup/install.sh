@@ -31,9 +31,12 @@ install_services() { # install_services GROUP: with Debian's Python, for which C
     cp "$lock" "$venv/.installed"
 }
 
+install_variant() { :; } # see takeover.sh
+
 install_all() {
     grep -qsx VERSION_CODENAME=bookworm /etc/os-release || fail "These tests need Debian 12."
     install_debian python3
     together "install_debian ${PACKAGES[*]}" "install_services openstack"
     [ "$COMPUTE" != nova ] || install_services nova
+    install_variant
 }

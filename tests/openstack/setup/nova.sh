@@ -65,12 +65,12 @@ up_placement() {
     await_api placement http://controller:8778
 }
 
-up_nova_compute() { # up_nova_compute HOST: Nova keeps the node's UUID in state_path
+up_nova_compute() { # up_nova_compute HOST [OPTION...]: Nova keeps the node's UUID in state_path
     mkdir -p "$STATE/state/$1"
     printf '%s\n' '[DEFAULT]' "host = $1" "state_path = $STATE/state/$1" \
         '[oslo_concurrency]' "lock_path = $STATE/state/$1" >"$ETC/$1.conf"
     start "$1" controller env "SNAPSHOT_FILE=$STATE/snapshot.qcow2" "FAULT_FILE=$STATE/fault.json" \
-        "$NOVA_VENV/bin/python" "$DRIVERS/run_compute.py" --config-file "$ETC/nova.conf" --config-file "$ETC/$1.conf"
+        "$NOVA_VENV/bin/python" "$DRIVERS/run_compute.py" --config-file "$ETC/nova.conf" --config-file "$ETC/$1.conf" "${@:2}"
 }
 
 up_nova() {
@@ -98,6 +98,26 @@ up_nova() {
     ready Nova
 }
 
+up_cell2() { # optional: a second cell, whose two hosts keep shelved servers, and soft deletion, for tests/takeover
+    local name config=(--config-file "$ETC/nova.conf" --config-file "$ETC/cell2.conf") hosts=(sim-010{1,2})
+    local database=mysql+pymysql://openstack:$PASSWORD@controller/nova_cell2 broker=rabbit://openstack:$PASSWORD@controller:5672/cell2
+    printf '%s\n' '[DEFAULT]' "transport_url = $broker" 'shelved_offload_time = -1' '[database]' "connection = $database" \
+        >"$ETC/cell2.conf"
+    printf '%s\n' '[DEFAULT]' 'reclaim_instance_interval = 86400' '[api]' 'metadata_cache_expiration = 15' >>"$ETC/nova.conf"
+    create_database nova_cell2
+    once nova-cell2 "${NOVA_MANAGE[@]}" cell_v2 create_cell --name cell2 --database_connection "$database" --transport-url "$broker"
+    once nova-cell2-tables "$NOVA_VENV/bin/nova-manage" "${config[@]}" db sync --local_cell
+    start nova-conductor2 controller "$NOVA_VENV/bin/nova-conductor" "${config[@]}"
+    for name in "${hosts[@]}"; do up_nova_compute "$name" --config-file "$ETC/cell2.conf"; done
+    for name in "${hosts[@]}"; do await_process "$name" "${MIRROR[@]}" check_host "$name"; done
+    once nova-cell2-hosts "${NOVA_MANAGE[@]}" cell_v2 discover_hosts
+    stop nova-api nova-metadata nova-scheduler nova-conductor # they read the list of cells only once
+    for name in nova-api nova-metadata nova-scheduler nova-conductor; do start $name; done
+    await_api nova-api http://controller:8774
+    await_api nova-metadata http://controller:8775
+    ready "Nova's second cell"
+}
+
 up_nova_keystone() {
     start_keystone
     mirror identity
@@ -110,4 +130,5 @@ up_all_with_nova() {
     up_mariadb
     once nova-databases sql -e "$(render mariadb nova/databases.sql)"
     together up_nova_neutron up_nova_keystone up_nova_cinder up_nova_glance up_nova
+    together "${@/#/up_}"
 }

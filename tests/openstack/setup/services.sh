@@ -2,6 +2,7 @@
 # Configures and starts the services beside Kilonova. All of it runs on the controller, and can be repeated.
 
 CONTROLLER=198.51.100.10
+NEUTRON_TEMPLATES=() # see takeover.sh
 FSID=5b1e6a52-7c0d-4f39-9a44-0c6f1d2e8b73
 POPULATE=(env "PYTHONPATH=$ROOT" "$ROOT/.venv/bin/python" "$SETUP/populate.py")
 
@@ -110,7 +111,7 @@ up_ovn() {
 }
 
 up_neutron() {
-    configure neutron neutron.conf every-service.conf
+    configure neutron neutron.conf "${NEUTRON_TEMPLATES[@]}" every-service.conf
     once neutron-tables neutron-db-manage --config-file "$ETC/neutron.conf" upgrade heads
     serve neutron 9696 neutron.conf neutron.wsgi.api:application
     await_api neutron http://controller:9696

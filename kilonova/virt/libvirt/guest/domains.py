@@ -95,12 +95,20 @@ def read_record(domain: Domain) -> Record:
 
 def write_record(domain: Domain, changed: Record) -> None:
     """Replace Kilonova's record, and Nova's metadata with it, in the running domain and in its definition."""
-    for element, prefix, namespace in (
-        (domain_metadata.to_element(changed, qualified=False), domain_metadata.PREFIX, domain_metadata.NAMESPACE),
-        (nova_metadata.to_element(changed.spec, qualified=False), nova_metadata.PREFIX, nova_metadata.NAMESPACE),
-    ):
-        text = ET.tostring(element, encoding="unicode")
-        domain.setMetadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, prefix, namespace, get_affect_flags(domain))
+    set_record(domain, changed)
+    element = nova_metadata.to_element(changed.spec, qualified=False)
+    _set_metadata(domain, element, nova_metadata.PREFIX, nova_metadata.NAMESPACE)
+
+
+def set_record(domain: Domain, record: Record | None) -> None:
+    """Replace or remove only Kilonova's record."""
+    element = None if record is None else domain_metadata.to_element(record, qualified=False)
+    _set_metadata(domain, element, domain_metadata.PREFIX, domain_metadata.NAMESPACE)
+
+
+def _set_metadata(domain: Domain, element: ET.Element | None, prefix: str, namespace: str) -> None:
+    text = None if element is None else ET.tostring(element, encoding="unicode")
+    domain.setMetadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, prefix, namespace, get_affect_flags(domain))
 
 
 def get_affect_flags(domain: Domain) -> int:

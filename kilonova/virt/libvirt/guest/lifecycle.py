@@ -23,7 +23,7 @@ from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import GuestFailed, GuestState, Keep
 from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
-from kilonova.virt.libvirt.guest import consoles, domains, tpm_encryption
+from kilonova.virt.libvirt.guest import consoles, domains, nova_definitions, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import mediated_devices, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -141,6 +141,7 @@ def define_domain(host: Hypervisor, record: Record, drives: Sequence[Drive], nam
         name = domains.choose_name(host, server, name or record.spec.instance_name)
         if (existing := domains.find(host, server)) is not None:
             interfaces.unplug_guest(host, server, domains.read_record(existing).spec.vifs, keep=record.spec.vifs)
+            nova_definitions.convert(host, existing)
             name = _rename(host, existing, name)
         return host.connection.get().defineXML(build_xml(host, record, drives, name))
 
@@ -178,6 +179,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
     with _get_lock(host, domain.UUIDString()):
         spec = domains.read_record(domain).spec
         if not domain.isActive():
+            nova_definitions.convert(host, domain)
             for vif in spec.vifs:
                 interfaces.plug(host, spec, vif)
             tpm.restore(host, spec.uuid)
@@ -198,6 +200,7 @@ def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         if domain is not None:
             spec = domains.read_record(domain).spec
             domains.stop(domain)
+            nova_definitions.convert(host, domain)
         interfaces.unplug_guest(host, server, spec.vifs if spec else ())
         connected = {disk.volume_id: disk for disk in (*(spec.disks if spec else ()), *disks) if disk.connection}
         for disk in connected.values():

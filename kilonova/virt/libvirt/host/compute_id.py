@@ -1,4 +1,7 @@
-"""The file `compute_id`, which holds the UUID of a host's compute node and resource provider, as on Nova's hosts."""
+"""The UUID of a host's compute node, in Nova's file `compute_id`.
+
+nova-compute refuses to start unless each such file has a UUID and nothing else. So a prefix locks it out.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ from kilonova.disk_images import files
 
 _FILE: Final = "compute_id"
 _NAMESPACE: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"
+_LOCK: Final = "Kilonova manages this host, and nova-compute must not start before `kilonova export host`.\n"
 
 
 def derive(host: str) -> str:
@@ -20,8 +24,8 @@ def derive(host: str) -> str:
     return ids.derived_uuid(_NAMESPACE, host)
 
 
-def load(host: str, state_path: Path, config_files: Iterable[str]) -> str:
-    """Return the UUID from the file in `state_path` or beside a configuration file. Without one, create the former.
+def find(state_path: Path, config_files: Iterable[str]) -> str | None:
+    """Return the UUID from the file in `state_path` or beside a configuration file, if there is one.
 
     Raises ConfigError if a file is unreadable or invalid, or two differ.
     """
@@ -29,15 +33,26 @@ def load(host: str, state_path: Path, config_files: Iterable[str]) -> str:
     found = {_read(path): path for path in paths if path.exists()}
     if len(found) > 1:
         raise ConfigError(f"{' and '.join(map(str, found.values()))} have different UUIDs. Delete the wrong file.")
-    if not found:
-        with files.create_atomically(paths[0]) as partial:
-            partial.write_text(derive(host))
-    return next(iter(found), derive(host))
+    return next(iter(found), None)
+
+
+def load(host: str, state_path: Path, config_files: Iterable[str]) -> str:
+    """Return the result of `find`, and raise its errors. Without a file, create one in `state_path`."""
+    if (found := find(state_path, config_files)) is None:
+        write(state_path, found := derive(host))
+    return found
+
+
+def write(state_path: Path, node: str, *, locked: bool = False) -> None:
+    """Write the file in `state_path`. locked: so that nova-compute does not start."""
+    with files.create_atomically(state_path / _FILE) as partial:
+        partial.write_text(_LOCK + node if locked else node)
+        partial.chmod(0o644)  # nova-compute may run as another user
 
 
 def _read(path: Path) -> str:
     try:
-        return str(uuid.UUID(path.read_text().strip()))
+        return str(uuid.UUID(path.read_text().removeprefix(_LOCK).strip()))
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}.") from error
     except ValueError as error:

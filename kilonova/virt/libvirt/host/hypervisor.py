@@ -17,6 +17,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 if TYPE_CHECKING:
     from kilonova.clients.keys import KeyManager
+    from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
 LOG = logging.getLogger(__name__)
@@ -40,6 +41,8 @@ class Hypervisor:
     instances_path: Path
     node_uuid: str | None = None
     """The UUID of the host's compute node. None: derived from `name`."""
+    adopted: AdoptedHost | None = None
+    """None unless the host was adopted from Nova."""
     keys: KeyManager | None = None
     """None without the extra `keys`."""
     socket_dir: Path | None = None

@@ -129,7 +129,7 @@ def _build_identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any])
     kinds = sorted({"qemu", host.settings.virt_type})
     return HostIdentity(
         host=host.name,
-        node=host.name,
+        node=host.adopted.node if host.adopted else host.name,
         uuid=host.node_uuid or compute_id.derive(host.name),
         hypervisor_type="QEMU",
         hypervisor_version=version,

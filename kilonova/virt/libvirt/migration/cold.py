@@ -14,14 +14,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kilonova.bus.guest import Disk, GuestSpec, Version
-from kilonova.disk_images import files
+from kilonova.disk_images import files, qemu_img
 from kilonova.virt.driver import GuestFailed, GuestNotFound
-from kilonova.virt.libvirt.guest import domains, lifecycle, tpm_encryption
+from kilonova.virt.libvirt.guest import domains, lifecycle, nova_definitions, tpm_encryption
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.migration import file_transfer, tpm
 from kilonova.virt.libvirt.migration.file_transfer import Origin
 from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import disk_backends, image_cache, shares
 from kilonova.virt.libvirt.storage.ceph import ownership, versions
 from kilonova.virt.libvirt.storage.disks import require_existing
@@ -33,6 +34,8 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
     domain = domains.get(host, server)
     if _find(host, server, migration, "original") is None:
         domains.stop(domain)
+        nova_definitions.convert(host, domain)
+        _flatten_blank_disks(host.get_directory(server))
         interfaces.unplug_guest(host, server, domains.read_record(domain).spec.vifs)
         for earlier in host.list_inactive_versions(server):
             earlier.delete()
@@ -108,6 +111,14 @@ def discard(host: Hypervisor, server: str, migration: str, version: Version, dis
         _make_current(host, server, aside)
     elif current.version == other:
         _redefine(host, current)
+
+
+def _flatten_blank_disks(directory: GuestDirectory) -> None:
+    """Nova's ephemeral and swap disks have backing files, whose content differs between hosts."""
+    for path in (*directory.path.glob("disk.eph*"), directory.path / "disk.swap"):
+        if path.suffix != files.PARTIAL and image_cache.get_backing_name(path):
+            as_root.grant_access(path)
+            qemu_img.flatten(path)
 
 
 def _format_version(migration: str, version: Version) -> str:

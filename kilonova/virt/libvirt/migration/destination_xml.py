@@ -46,7 +46,7 @@ _DEVICES: Final = (
     _Device("interface", "interface", "mac/@address", ("source", "target", "virtualport", "vlan")),
     _Device("serial", "serial port", "target/@port", ("source", "protocol", "log")),
     _Device("console", "serial console", "target/@port", ("source", "protocol", "log")),
-    _Device("channel", "channel", "target/@name", ("source",)),
+    _Device("channel[@type='unix']", "channel", "target/@name", ("source",)),
     _Device("graphics", "console", "./@type", ("listen",)),
 )
 

@@ -11,12 +11,12 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kilonova.core.errors import KilonovaError
-from kilonova.disk_images import files, subprocesses
+from kilonova.disk_images import files, qemu_img, subprocesses
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.settings import format_uri_host
 from kilonova.virt.libvirt.storage import image_cache, image_cache_records
-from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, GuestDirectory
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, RAW, GuestDirectory
 
 LOG = logging.getLogger(__name__)
 
@@ -82,6 +82,21 @@ def fetch_image(host: Hypervisor, origin: Origin, name: str, scratch: Path) -> P
                 image_cache_records.add(host, name, image)
                 (scratch / name).rename(cached)
     return cached
+
+
+def create_from_base(host: Hypervisor, origin: Origin, base: str, path: Path, size: int) -> None:
+    """Create a disk with the content of a backing file on the other host, for an ephemeral or swap disk of Nova.
+
+    This host's file of that name has other content, because each host of Nova formats its own.
+    """
+    copied = path.with_name(image_cache.get_path(host, base).name)
+    try:
+        _copy(host, origin, Path(origin.path).with_name(IMAGE_CACHE), [copied.name], path.parent)
+        with files.create_atomically(path) as partial:
+            qemu_img.convert(copied, RAW, partial, QCOW2)
+            qemu_img.resize(partial, QCOW2, size)
+    finally:
+        copied.unlink(missing_ok=True)
 
 
 def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], into: Path) -> None:

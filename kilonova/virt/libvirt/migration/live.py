@@ -167,7 +167,7 @@ def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk
 
 def _take_disks(host: Hypervisor, server: str) -> None:
     try:
-        ownership.take_after_live_migration(host, host.get_directory(server))
+        ownership.take_running(host, host.get_directory(server))
     except OSError as error:  # the guest has arrived all the same
         LOG.warning("Host %s cannot take the disks of guest %s yet: %s", host.name, server, error)
         raise HypervisorUnreachable from error
@@ -205,9 +205,11 @@ def _prepare_files(host: Hypervisor, server: str, source: Description) -> None:
     """Create empty disks for QEMU to fill, and fetch the files that it does not send, such as the config drive."""
     directory, origin = host.get_directory(server), source.origin
     for disk in source.disks:
-        if disk.image is not None:
+        if disk.image is not None and disk.name != directory.root_disk.name:
+            file_transfer.create_from_base(host, origin, disk.image, directory.path / disk.name, disk.size)
+        elif disk.image is not None:
             cached = file_transfer.fetch_image(host, origin, disk.image, directory.path)
-            image_cache.create_overlay(cached, directory.path / disk.name, disk.size)
+            image_cache.create_overlay(host, cached, directory.path / disk.name, disk.size)
         else:
             with files.create_atomically(directory.path / disk.name) as partial:
                 qemu_img.create(partial, origin.backend, disk.size)

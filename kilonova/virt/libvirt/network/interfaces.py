@@ -25,7 +25,7 @@ _OVS: Final = ("ovs-vsctl", "--timeout=60")
 
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     """Create the port's tap, if it has one, and connect the port to its bridge. Idempotent. Raises GuestFailed."""
-    _check_binding(host, vif)
+    check_binding(host, vif)
     sr_iov.plug(host, vif)
     tap, multi_queue = host.get_tap_name(vif.id), count_queues(host, spec) > 1
     port = PluggedPort.from_vif(host, spec.uuid, vif) if bindings.joins_open_vswitch(vif) else None
@@ -41,13 +41,21 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
             owner = () if host.tap_owner is None else ("user", str(host.tap_owner))
             host.run(["ip", "tuntap", "add", tap, "mode", "tap", *owner, *(["multi_queue"] if multi_queue else [])])
         mtu = ("mtu", str(vif.network.mtu)) if vif.network.mtu else ()
-        host.run(["ip", "link", "set", tap, "alias", f"{_get_alias_prefix(host)}{spec.uuid} {vif.vif_type}", *mtu])
+        host.run(["ip", "link", "set", tap, "alias", _format_alias(host, spec.uuid, vif), *mtu])
     if port is not None:
         (_join_with_ovs_vsctl if host.os_vif is None else _join_with_os_vif)(host, port)
     elif vif.vif_type == "bridge":
         _join_linux_bridge(host, vif)
     if bindings.has_tap(vif):
         host.run(["ip", "link", "set", tap, "up"])
+
+
+def adopt(host: Hypervisor, server: str, vif: Vif) -> None:
+    """Record a port that nova-compute has plugged, so that it is unplugged like any other."""
+    if host.os_vif is not None and bindings.joins_open_vswitch(vif):
+        os_vif_ports.write_record(host, PluggedPort.from_vif(host, server, vif))
+    if bindings.has_tap(vif) and (tap := host.get_tap_name(vif.id)) in _list_links(host):
+        host.run(["ip", "link", "set", tap, "alias", _format_alias(host, server, vif)])
 
 
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
@@ -96,6 +104,10 @@ def _get_alias_prefix(host: Hypervisor) -> str:
     return f"kilonova {host.name} "
 
 
+def _format_alias(host: Hypervisor, server: str, vif: Vif) -> str:
+    return f"{_get_alias_prefix(host)}{server} {vif.vif_type}"
+
+
 def _list_links(host: Hypervisor) -> dict[str, Any]:
     return {link["ifname"]: link for link in json.loads(host.run(["ip", "-json", "-details", "link", "show"]))}
 
@@ -108,7 +120,8 @@ def _is_multi_queue(link: dict[str, Any]) -> bool:
     return bool(link.get("linkinfo", {}).get("info_data", {}).get("multi_queue"))
 
 
-def _check_binding(host: Hypervisor, vif: Vif) -> None:
+def check_binding(host: Hypervisor, vif: Vif) -> None:
+    """Raise GuestFailed unless the host can plug a port."""
     if not (bindings.has_tap(vif) or bindings.is_vhost_user(vif) or bindings.is_pci_function(vif)):
         raise GuestFailed(reason=f"port {vif.id} has the binding type {vif.vif_type}, which this host cannot plug")
     plain = bindings.has_tap(vif) and not bindings.is_hybrid(vif)

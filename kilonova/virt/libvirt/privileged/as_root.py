@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from kilonova.conf.load import ConfigError
 from kilonova.virt.libvirt.host.hypervisor import run_locally
+from kilonova.virt.libvirt.privileged import operations
 from kilonova.virt.libvirt.storage import guest_files
 
 LOG = logging.getLogger(__name__)
@@ -30,6 +31,8 @@ _enabled = threading.Event()
 
 def enable_helper(config_files: Sequence[str]) -> None:
     """Use the helper from now on, and start it. Raises ConfigError if it cannot be started."""
+    if _enabled.is_set():
+        return
     if importlib.util.find_spec("oslo_privsep") is None:
         raise ConfigError("An agent without root needs oslo.privsep. Install Kilonova with the extra ports.")
     from oslo_config import cfg
@@ -75,6 +78,14 @@ def take_over_tpm(path: Path) -> None:
     """Make libvirt's directory for a stopped guest's TPM state accessible. It may create the directory."""
     if _enabled.is_set():
         _call("take_over_tpm", path.name)
+
+
+def move_nvram(name: str, to: Path) -> None:
+    """Move a file of libvirt's directory of UEFI variables into a guest's directory, if it exists."""
+    if _enabled.is_set():
+        _call("move_nvram", name, to.parent.name)
+    else:
+        operations.move_nvram(operations.Scope(to.parent.parent, Path(), Path()), name, to.parent.name)
 
 
 def delete_tpm(path: Path) -> None:

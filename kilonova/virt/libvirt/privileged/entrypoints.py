@@ -44,6 +44,11 @@ def delete_tpm(server: str) -> None:
     operations.delete_tpm(_read_scope(), server)
 
 
+@_entrypoint
+def move_nvram(name: str, server: str) -> None:
+    operations.move_nvram(_read_scope(), name, server)
+
+
 @cache
 def _read_scope() -> operations.Scope:
     """Read the directories from the files that the helper's command line names, which sudo has checked."""

@@ -9,7 +9,7 @@ import shutil
 import stat
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -38,6 +38,7 @@ class Scope:
     instances: Path
     mounts: Path
     tpm: Path
+    nvram: Path = Path("/var/lib/libvirt/qemu/nvram")
 
 
 def run(scope: Scope, argv: Sequence[str]) -> tuple[int, str, str]:
@@ -84,6 +85,26 @@ def delete_tpm(scope: Scope, server: str) -> None:
     """Delete libvirt's directory with the TPM state of a guest, if it exists."""
     if (path := _get_tpm_path(scope, server)).exists():
         shutil.rmtree(path)
+
+
+def move_nvram(scope: Scope, name: str, server: str) -> None:
+    """Move the UEFI variables of one of Nova's guests from libvirt's directory to the guest's, if they exist."""
+    if not (re.fullmatch(r"\w[-\w.@:+ ]*_VARS\.\w+", name) and re.fullmatch(r"[-0-9a-f]{36}", server)):
+        raise PermissionError(errno.EPERM, "the file does not hold the UEFI variables of a server")
+    if not (source := scope.nvram / name).exists():
+        return
+    owner, flags = scope.instances.stat(), os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    with _open(scope.instances / server) as folder:
+        with suppress(FileNotFoundError):
+            os.unlink("nvram.fd.part", dir_fd=folder)
+        with open(os.open("nvram.fd.part", flags, 0o600, dir_fd=folder), "wb") as file:
+            file.write(source.read_bytes())
+            file.flush()
+            os.fsync(file.fileno())
+            os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
+        os.rename("nvram.fd.part", "nvram.fd", src_dir_fd=folder, dst_dir_fd=folder)
+        os.fsync(folder)
+    source.unlink()
 
 
 def _is_mount_point(scope: Scope, point: str) -> bool:

@@ -19,11 +19,16 @@ def choose(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> str:
 
     Raises GuestFailed if the guest's disks are in Ceph and the host does not use Ceph, and OSError.
     """
-    settings = host.settings
     if spec.kept_pool and spec.kept_pool != directory.pool:
         require_supported(host, spec.kept_pool)
     if existing := spec.kept_pool or directory.backend:
         return existing
+    return get_default(host)
+
+
+def get_default(host: Hypervisor) -> str:
+    """Return the back end of the host's new guests. Raises OSError."""
+    settings = host.settings
     if settings.uses_ceph:
         return cluster.get_pool_url(host)
     copy_on_write = settings.use_cow_images if settings.images_type == "default" else settings.images_type == QCOW2

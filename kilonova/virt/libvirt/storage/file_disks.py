@@ -69,4 +69,6 @@ class Qcow2Disks(RawDisks):
     format: ClassVar[str] = QCOW2
 
     def create_from_image(self, name: str, image: str, limit: int | None, *, independent: bool = False) -> None:
-        image_cache.create_overlay(image_cache.fetch(self.host, image, limit), self.directory.path / name, None)
+        image_cache.create_overlay(
+            self.host, image_cache.fetch(self.host, image, limit), self.directory.path / name, None
+        )

@@ -188,6 +188,10 @@ class GuestDirectory:
         ):  # the owner goes last, so that an interrupted deletion is found again
             delete(path)
 
+    def delete_records(self) -> None:
+        """Delete the files that only Kilonova reads."""
+        self.delete_files(_BACKEND, _VERSION, _LENDER, "migration.*.json", "arriving.*", _OWNER)
+
     def delete_files(self, *patterns: str) -> None:
         """Delete the files that match any of the glob patterns."""
         for pattern in patterns:

@@ -79,10 +79,15 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None, *, name: str |
     return path
 
 
-def create_overlay(cached: Path, path: Path, size: int | None) -> None:
-    """Create a qcow2 disk backed by a file of the cache. size: in bytes; None for the image's size."""
-    with files.create_atomically(path) as partial:  # the relative name stays right when the disk moves to another host
-        qemu_img.create(partial, QCOW2, size, backing=f"../{IMAGE_CACHE}/{cached.name}")
+def create_overlay(host: Hypervisor, cached: Path, path: Path, size: int | None) -> None:
+    """Create a qcow2 disk backed by a file of the cache. size: in bytes; None for the image's size.
+
+    A relative name stays right on a host with another `instances_path`. Nova needs an absolute one to take a host back.
+    """
+    with files.create_atomically(path) as partial:
+        qemu_img.create(
+            partial, QCOW2, size, backing=str(cached) if host.adopted else f"../{IMAGE_CACHE}/{cached.name}"
+        )
 
 
 def get_backing_name(disk: Path) -> str | None:

@@ -49,6 +49,11 @@ def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
     return Drive("volume", device["path"], type="block")
 
 
+def adopt(host: Hypervisor, server: str, disk: Disk, path: str) -> None:
+    """Record a device that nova-compute has connected."""
+    _get_reference(host, server, disk).record(json.dumps({"path": path}))
+
+
 def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
     """Flush and remove the device, unless another guest uses it. Raises OSError."""
     use = _get_reference(host, server, disk)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -50,6 +50,12 @@ class ConnectionReference:
             self.marker.touch()
             yield
 
+    def record(self, details: str) -> None:
+        """Record the use of a connection that is open already."""
+        self.marker.parent.parent.mkdir(parents=True, exist_ok=True)
+        with self.acquire():
+            self.details_file.write_text(details)
+
     @contextmanager
     def release(self) -> Iterator[bool]:
         """Lock a shared storage connection, and yield whether this guest is its last user.
@@ -78,6 +84,8 @@ def mount(host: Hypervisor, reference: ConnectionReference, export: str, *option
     point = get_mount_point(host, export)
     try:
         with reference.acquire():
+            with suppress(FileNotFoundError):  # nova-compute has mounted it elsewhere
+                point = Path(reference.details_file.read_text() or point)
             reference.details_file.write_text(str(point))
             if not os.path.ismount(point):
                 point.mkdir(parents=True, exist_ok=True)

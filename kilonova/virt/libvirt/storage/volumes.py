@@ -36,6 +36,7 @@ def _noop(*_: object) -> None:
 class _Transport:
     """The idempotent functions of one volume type.
 
+    adopt: records a connection that nova-compute has made, given the path of its device or file.
     format: writes a LUKS header with the given parameters and passphrase, where Cinder leaves that to the host.
     """
 
@@ -43,6 +44,7 @@ class _Transport:
     disconnect: Callable[[Hypervisor, str, Disk], None] = _noop
     rescan: Callable[[Hypervisor, str, Disk], None] = _noop
     format: Callable[[Hypervisor, Drive, dict[str, Any], str], None] = _noop
+    adopt: Callable[[Hypervisor, str, Disk, str], None] = _noop
 
 
 def get_connector(host: Hypervisor) -> dict[str, Any]:
@@ -82,6 +84,11 @@ def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
         _get_transport(disk).disconnect(host, server, disk)
 
 
+def adopt(host: Hypervisor, server: str, disk: Disk, path: str) -> None:
+    """Record that nova-compute has connected a volume, so that `disconnect` ends it. path: in the domain's XML."""
+    _get_transport(disk).adopt(host, server, disk, path)
+
+
 def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
     """Make the host detect the new size of an extended volume."""
     _get_transport(disk).rescan(host, server, disk)
@@ -117,6 +124,10 @@ def _mount_nfs(host: Hypervisor, server: str, disk: Disk) -> Drive:
     return Drive("volume", str(point / data["name"]), _get_format(disk))
 
 
+def _adopt_nfs(host: Hypervisor, server: str, disk: Disk, path: str) -> None:
+    _get_nfs_reference(host, server, disk).record(str(Path(path).parent))
+
+
 def _unmount_nfs(host: Hypervisor, server: str, disk: Disk) -> None:
     shared_connections.unmount(_get_nfs_reference(host, server, disk))
 
@@ -135,10 +146,14 @@ def _get_format(disk: Disk) -> str:
 _TRANSPORTS: Final = {
     "local": _Transport(_connect_local),
     "rbd": _Transport(_connect_rbd),
-    "nfs": _Transport(_mount_nfs, _unmount_nfs),
+    "nfs": _Transport(_mount_nfs, _unmount_nfs, adopt=_adopt_nfs),
 }
 _OS_BRICK: Final = _Transport(
-    os_brick_volumes.connect, os_brick_volumes.disconnect, os_brick_volumes.rescan, os_brick_volumes.format_luks
+    os_brick_volumes.connect,
+    os_brick_volumes.disconnect,
+    os_brick_volumes.rescan,
+    os_brick_volumes.format_luks,
+    os_brick_volumes.adopt,
 )
 
 

@@ -83,8 +83,8 @@ def confirm(host: Hypervisor, directory: GuestDirectory) -> None:
         marker.unlink(missing_ok=True)
 
 
-def take_after_live_migration(host: Hypervisor, directory: GuestDirectory) -> None:
-    """Make the host the permanent owner. The source's QEMU has already ended, and the host's own must not be fenced."""
+def take_running(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Make the host the permanent owner after a live migration or an adoption. Its own QEMU must not be fenced."""
     if url := directory.pool:
         with cluster.open_pool(host, url) as pool:
             guest_object.write(pool, directory.server, _Claim(host.name))
@@ -107,6 +107,13 @@ def release(host: Hypervisor, directory: GuestDirectory, *, delete: bool) -> Non
     elif host.settings.uses_ceph and not directory.path.exists():  # the directory may have been lost
         with suppress(cluster.CephFailed):
             _release(host, directory.server, None, delete=delete)
+
+
+def forget(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Delete the record of the disks' owner, because Nova takes them."""
+    if url := directory.pool:
+        with cluster.open_pool(host, url) as pool:
+            guest_object.delete(pool, directory.server)
 
 
 def delete_some(host: Hypervisor, directory: GuestDirectory, patterns: Iterable[str]) -> None:

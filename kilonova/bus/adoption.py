@@ -1,0 +1,35 @@
+"""The RPC method with which an agent asks for the servers of a host that it takes over from Nova."""
+
+from __future__ import annotations
+
+import msgspec
+
+from kilonova.bus.guest import GuestSpec
+from kilonova.bus.rpc_method import Call
+
+
+class AdoptHost(msgspec.Struct, frozen=True):
+    """A host with the UUID of its compute node.
+
+    guests: for each of its domains, the hardware that Nova has chosen, as `virt.guest_specs.Choices` describes it.
+    """
+
+    host: str
+    node_uuid: str
+    guests: dict[str, dict[str, str]] = {}
+
+
+class Adoption(msgspec.Struct, frozen=True):
+    """The records of a host in the imported databases.
+
+    node: the name of its compute node; None if the host was not imported.
+    finished: the operator has finished the takeover.
+    guests: the specs of those requested guests whose servers are on the host.
+    """
+
+    node: str | None = None
+    finished: bool = False
+    guests: tuple[GuestSpec, ...] = ()
+
+
+adopt_host = Call("adopt_host", "conductor", AdoptHost, Adoption, kind="call", timeout="heartbeat")

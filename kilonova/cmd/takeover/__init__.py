@@ -1,0 +1,1 @@
+"""Commands that take a cloud over from Nova, and give it back."""

@@ -1,0 +1,79 @@
+"""Opens the two deployments that the commands of a takeover work on, from their configuration files."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from kilonova.cmd.support import database_actions, table_output
+from kilonova.cmd.support.service_process import BadConfiguration
+
+if TYPE_CHECKING:
+    from kilonova.cells.cell_databases import Cells
+    from kilonova.operate.nova.interfaces import NeutronCache
+
+
+def add_files(parser: argparse.ArgumentParser, name: str, what: str, *, required: bool = True) -> None:
+    """Add an option for a deployment's configuration files."""
+    text = f"configuration file of {what}; repeatable"
+    parser.add_argument(name, type=Path, action="append", default=[], required=required, metavar="FILE", help=text)
+
+
+def add_report_options(parser: argparse.ArgumentParser, dry_run: str) -> None:
+    """Add --dry-run with its help text, and --format."""
+    parser.add_argument("--dry-run", action="store_true", help=dry_run)
+    table_output.add_format_option(parser)
+
+
+def load(files: Sequence[Path], application: str = "compute") -> Any:
+    """Load configuration files. Raises ConfigError."""
+    from kilonova.conf.load import load as read
+
+    logging.getLogger().addHandler(logging.NullHandler())  # the commands report problems themselves
+    return read(files, application=application, warn=False)
+
+
+@contextmanager
+def open_kilonova(conf: Any) -> Iterator[Cells]:
+    """Open Kilonova's API database and cells. Raises BadConfiguration, and the errors of databases and schemas."""
+    from kilonova.conf import database_urls
+    from kilonova.db.schema_sync import require_api
+    from kilonova.sql import connectivity
+
+    if not conf.api_database.connection:
+        raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
+    api = database_urls.open_database(conf, "api_database")
+    try:
+        with connectivity.translate_errors(api):
+            require_api(api)
+            with database_actions.open_cells(conf, api) as cells:
+                yield cells
+    finally:
+        api.dispose()
+
+
+def connect_neutron(conf: Any) -> NeutronCache:
+    """Return Neutron as Kilonova's service user sees it. Raises CredentialsUnusable."""
+    from kilonova.clients.network import HttpNetwork
+    from kilonova.operate.nova.interfaces import NeutronCache
+    from kilonova.wiring.service_users import ServiceUsers
+
+    return NeutronCache(HttpNetwork(ServiceUsers(conf).create_client("neutron")))
+
+
+def add_placement_option(parser: argparse.ArgumentParser, what: str) -> None:
+    """Add --placement."""
+    text = f"also {what} Placement; the files name the database to read, and the one to fill"
+    parser.add_argument("--placement", nargs=2, type=Path, metavar=("FROM_FILE", "INTO_FILE"), help=text)
+
+
+def get_placement_urls(files: Sequence[Path]) -> tuple[str, str]:
+    """Return the URLs of the databases in the two files of --placement. Raises BadConfiguration."""
+    urls = [load([file], "placement").placement_database.connection for file in files]
+    if not all(urls):
+        raise BadConfiguration(f"{files[bool(urls[0])]} has no [placement_database] connection.")
+    return urls[0], urls[1]

@@ -1,0 +1,58 @@
+"""`kilonova export`: gives a cloud back to Nova, with new databases and with its hosts.
+
+The exit code is 1 if something stands in the way, or after an error.
+"""
+
+from __future__ import annotations
+
+import argparse
+
+from kilonova.cmd.support import nova_options, takeover_output
+from kilonova.cmd.support.progress import ProgressPrinter
+from kilonova.cmd.support.service_process import BadConfiguration
+from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.cmd.takeover import deployments, hosts
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the actions and their options."""
+    actions = Subcommands(parser)
+    nova = actions.add("nova", _export, "fill new databases of Nova with the present state")
+    deployments.add_files(nova, "--config-file", "a controller of Kilonova")
+    deployments.add_files(nova, "--into", "Nova, which names the new databases")
+    nova_options.add_cell_options(nova)
+    deployments.add_report_options(nova, "convert and check everything, and leave the new databases empty")
+    deployments.add_placement_option(nova, "export")
+    nova.add_argument("--force", action="store_true", help="write in spite of obstacles, as in a rehearsal")
+    hosts.configure_release(actions.add("host", hosts.release, "prepare this host and its guests for nova-compute"))
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the chosen action and return its exit code."""
+    return int(arguments.handler(arguments))
+
+
+def _export(arguments: argparse.Namespace) -> int:
+    from kilonova.operate.nova import exporter
+    from kilonova.operate.nova.source import NovaUrls
+
+    if arguments.dry_run and arguments.force:
+        raise BadConfiguration("--dry-run writes nothing, so it excludes --force.")
+    ours, nova = deployments.load(arguments.config_file), deployments.load(arguments.into)
+    urls = nova_options.get_cell_urls(arguments)
+    options = exporter.ExportOptions(
+        nova=NovaUrls.from_conf(nova, urls, use_mappings=arguments.use_cell_mappings or not urls),
+        neutron=deployments.connect_neutron(ours),
+        placement=arguments.placement and deployments.get_placement_urls(arguments.placement),
+        bridge=nova.neutron.ovs_bridge,
+        report_interval=ours.report_interval,
+        dry_run=arguments.dry_run,
+        force=arguments.force,
+        progress=ProgressPrinter(),
+    )
+    with deployments.open_kilonova(ours) as cells:
+        report, written = exporter.export(cells, options)
+    conclusion = "Nova's new databases are filled." if written else "Nothing was written."
+    obstacles = f" Obstacles: {len(report.obstacles)}." if report.obstacles else ""
+    takeover_output.print_report(report, arguments.format, conclusion + obstacles)
+    return 1 if report.obstacles and not written else 0

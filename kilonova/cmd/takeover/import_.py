@@ -1,0 +1,65 @@
+"""`kilonova import`: the steps of taking a cloud over from Nova.
+
+The exit code is 1 if something stands in the way of the switch, or after an error.
+"""
+
+from __future__ import annotations
+
+import argparse
+from typing import Final
+
+from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.cmd.takeover import compare, deployments, hosts, import_nova
+
+_PHASES: Final = {
+    None: "Nothing has been imported.",
+    "copying": "Nova runs the cloud, and Kilonova's databases are a read-only copy.",
+    "switched": "Kilonova runs the cloud. Reconcilers only report until `kilonova import finish`.",
+    "finished": "Kilonova runs the cloud, and the takeover is finished.",
+}
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the actions and their options."""
+    actions = Subcommands(parser)
+    import_nova.configure(actions.add("nova", import_nova.run, "check or copy Nova's databases; with --final, switch"))
+    hosts.configure_check(actions.add("host", hosts.check, "check whether an agent can adopt this host's guests"))
+    compare.configure(actions.add("compare", compare.run, "compare the responses of Nova's APIs with the copy's"))
+    status = actions.add("status", _show_status, "show the phase of the takeover, and which hosts are adopted")
+    finish = actions.add("finish", _finish, "end the takeover: reconcilers repair, and nova-compute stays locked out")
+    for child in (status, finish):
+        deployments.add_files(child, "--config-file", "Kilonova")
+    finish.add_argument("--without-hosts", action="store_true", help="finish although some hosts are not adopted")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the chosen action and return its exit code."""
+    return int(arguments.handler(arguments))
+
+
+def _show_status(arguments: argparse.Namespace) -> int:
+    from kilonova.core.escaping import to_printable
+    from kilonova.db.queries import takeover
+    from kilonova.operate.nova import last_pass, records
+
+    with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
+        phase = takeover.get_phase(cells.api)
+        print(_PHASES[phase])
+        if phase == takeover.COPYING:
+            comparison = records.read_fact(cells.api, records.COMPARISON)
+            print(
+                f"Unexplained differences: {comparison['unexplained']}" if comparison else "It has not been compared."
+            )
+        elif phase is not None:
+            for host, adopted in sorted(last_pass.list_hosts(cells).items()):
+                print(f"{to_printable(host)}: {'adopted' if adopted else 'not adopted'}")
+    return 0
+
+
+def _finish(arguments: argparse.Namespace) -> int:
+    from kilonova.operate.nova import last_pass
+
+    with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
+        last_pass.finish(cells, without_hosts=arguments.without_hosts)
+    print(_PHASES["finished"])
+    return 0

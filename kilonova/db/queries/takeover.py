@@ -1,0 +1,59 @@
+"""Queries of the phase of a takeover from Nova."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import sqlalchemy as sa
+
+from kilonova.core.errors import Unavailable
+from kilonova.db.api_schema import takeover
+from kilonova.db.cell_schema import compute_nodes
+from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
+
+COPYING: Final = "copying"
+"""Nova runs the cloud. The APIs serve the copy read-only, and the other services wait to start."""
+SWITCHED: Final = "switched"
+"""Kilonova runs the cloud. Agents adopt their hosts, and reconcilers only report."""
+FINISHED: Final = "finished"
+
+_READ = sa.select(takeover.c.phase)
+_DELETE = takeover.delete()
+_INSERT = takeover.insert()
+_NODE = sa.select(compute_nodes.c.hypervisor_hostname).where(
+    compute_nodes.c.host == sa.bindparam("b_host"), compute_nodes.c.uuid == sa.bindparam("b_uuid")
+)
+
+
+class OnlyCopy(Unavailable):
+    """The databases are a copy of Nova's, and the switch has not been made."""
+
+    code = "only_copy"
+    message = "The databases are a read-only copy of Nova's until `kilonova import nova --final` has succeeded."
+
+
+def get_phase(api: Database) -> str | None:
+    """Return the phase, or None if the deployment was not imported from Nova."""
+    with api.read() as connection:
+        phase: str | None = connection.execute(_READ).scalar()
+    return phase
+
+
+def set_phase(connection: Connection, phase: str) -> None:
+    """Store the phase."""
+    connection.execute(_DELETE)
+    connection.execute(_INSERT, {"id": 1, "phase": phase})
+
+
+def find_node_name(cell: Database, host: str, uuid: str) -> str | None:
+    """Return the name of a host's compute node, or None unless the cell has the host with this node UUID."""
+    with cell.read() as connection:
+        name: str | None = connection.execute(_NODE, {"b_host": host, "b_uuid": uuid}).scalar()
+    return name
+
+
+def require_not_copy(api: Database) -> None:
+    """Raise OnlyCopy if a service that changes anything must not start yet."""
+    if get_phase(api) == COPYING:
+        raise OnlyCopy

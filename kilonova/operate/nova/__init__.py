@@ -1,0 +1,1 @@
+"""Copies the databases of OpenStack's Nova into Kilonova's and back. It does not import Nova."""

@@ -1,0 +1,58 @@
+"""Changes what nova-compute has defined differently in an adopted domain, as soon as the domain is inactive.
+
+Nova may let libvirt create a guest's taps, and keeps its UEFI variables in libvirt's directory.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.virt.libvirt.domain_xml.elements import put, to_text
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
+from kilonova.virt.libvirt.privileged import as_root
+
+_BACK_END: Final = ("source", "virtualport", "script")
+
+
+def convert(host: Hypervisor, domain: Domain) -> None:
+    """Convert an inactive domain. Does nothing to one that Kilonova has defined."""
+    if domain.isActive():
+        return
+    xml = ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE))
+    changed = _use_own_taps(xml)
+    if domain.hasManagedSaveImage():
+        if changed and _use_own_taps(
+            saved := ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE))
+        ):
+            domain.managedSaveDefineXML(to_text(saved))
+    else:
+        changed |= _move_variables(host, xml)
+    if changed:
+        host.connection.get().defineXML(to_text(xml))
+
+
+def _use_own_taps(xml: ET.Element) -> bool:
+    changed = False
+    for interface in xml.iterfind("devices/interface[target]"):
+        target = next(interface.iterfind("target"))
+        if interface.get("type") in ("ethernet", "bridge") and target.get("managed") != "no":
+            interface[:] = [child for child in interface if child.tag not in _BACK_END]
+            interface.set("type", "ethernet")
+            target.set("managed", "no")
+            changed = True
+    return changed
+
+
+def _move_variables(host: Hypervisor, xml: ET.Element) -> bool:
+    # A repetition after a crash finds the file gone, and only changes the definition.
+    directory, path = host.get_directory(xml.findtext("uuid", "")), xml.findtext("os/nvram")
+    is_uefi = xml.find("os[@firmware='efi']") is not None or xml.find("os/loader[@type='pflash']") is not None
+    is_ours = path is not None and Path(path).name == directory.nvram.name
+    if is_ours or not is_uefi or xml.find("os/loader[@stateless='yes']") is not None or not directory.path.exists():
+        return False
+    as_root.move_nvram(Path(path).name if path else f"{xml.findtext('name')}_VARS.fd", directory.nvram)
+    put(xml, "os/nvram", directory.nvram)
+    return True

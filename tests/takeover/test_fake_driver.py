@@ -1,0 +1,43 @@
+"""A copy of 200 servers in two cells, compared with the Nova that runs them."""
+
+import pytest
+
+from tests.takeover.deployment import SPARE_PORTS, Kilonova, sql
+from tests.takeover.fake_servers import STATES, TOTAL
+
+
+@pytest.fixture
+def kilonova(fake_cloud):
+    made = Kilonova("copy", ("cell1", "cell2"), placement=True)
+    yield made
+    made.stop()
+
+
+def test_only_planted_differences_are_found_and_they_block_the_switch(fake_cloud, kilonova):
+    states, named = fake_cloud.count_states(), fake_cloud.named
+    assert (set(states), states.total() >= TOTAL) == (STATES, True)
+    report = kilonova.copy(code=1)
+    assert {row["problem"] for row in report["obstacles"]} == {"It is in rescue.", "Its resize is not confirmed."}
+    assert report["written"] == states.total()
+
+    kilonova.start_apis(SPARE_PORTS)
+    url = f"http://controller:{SPARE_PORTS[0]}/v2.1/servers/{named['moved']}"
+    assert fake_cloud.compute.send("GET", url).status_code == 200
+    assert fake_cloud.compute.send("DELETE", url).status_code == 503
+
+    rich, broken = named["<rich> & grüße"], named["broken"]
+    sql(f"UPDATE copy_cell2.instances SET display_description = 'planted' WHERE uuid = '{broken}'")
+    for cell in ("cell1", "cell2"):
+        sql(f"UPDATE copy_{cell}.instances SET launch_index = 7 WHERE uuid = '{rich}'")
+    result = kilonova.compare(code=1)
+    assert result["compared"]["server"] == states.total()
+    assert {(row["subject"], row["field"]) for row in result["unexplained"]} == {
+        (f"server {broken}", "server.server.description"),
+        (f"server {rich}", "server.server.OS-EXT-SRV-ATTR:launch_index"),
+        (f"server {rich}", "meta_data.json.launch_index"),
+        (f"server {rich}", "ec2/meta-data/ami-launch-index"),
+    }
+
+    problems = "\n".join(row["problem"] for row in kilonova.copy("--final", code=1)["obstacles"])
+    for expected in ("It has 4 unexplained differences", "Its API still responds", "It still writes: nova-"):
+        assert expected in problems

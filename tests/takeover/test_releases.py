@@ -1,0 +1,77 @@
+"""Each supported release of Nova makes its tables, reads an export, and writes the rows that are then imported."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.deploy.temporary_databases import databases
+from tests.takeover import offline, recorded
+from tests.takeover.offline import CELLS, OWN_DATABASES, Kilonova, Nova
+
+RELEASES = Path(__file__).parents[2] / ".venv-nova-releases"
+CHANGED_BY_SAVING = {"instance_extra.created_at", "instance_extra.updated_at", "request_specs.updated_at"}
+
+
+def call(release, program, *words):
+    done = subprocess.run([RELEASES / release / "bin" / program, *words], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def make_tables(release, nova):
+    def manage(*words):
+        call(release, "nova-manage", "--config-file", nova.file, *words)
+
+    manage("api_db", "sync")
+    manage("cell_v2", "map_cell0", "--database_connection", nova.url_of("nova_cell0"))
+    for cell in ("cell1", "cell2"):
+        urls = (
+            "--database_connection",
+            nova.url_of(CELLS[cell]),
+            "--transport-url",
+            f"rabbit://127.0.0.1:9/nova-{cell}",
+        )
+        manage("cell_v2", "create_cell", "--name", cell, *urls)
+    second = nova.file.with_name("cell2.conf")
+    second.write_text(f"[database]\nconnection = {nova.url_of('nova_cell2')}\n")
+    manage("db", "sync")
+    manage("--config-file", second, "db", "sync", "--local_cell")
+    call(release, "placement-manage", "--config-file", nova.file, "db", "sync")
+
+
+@pytest.fixture(scope="module")
+def source(tmp_path_factory):
+    """Kilonova with a copy of the recorded Nova."""
+    directory = tmp_path_factory.mktemp("source")
+    with databases("sqlite", ()) as url_of:
+        recorded.restore(url_of, plain_servers=4)
+        nova, kilonova = Nova(directory / "nova.conf", url_of), Kilonova(directory / "kilonova.conf", url_of).create()
+        nova.end_tasks()
+        kilonova.copy(nova, "--placement", nova.file, kilonova.file)
+        yield kilonova
+
+
+@pytest.mark.parametrize("release", ["29", "30", "31", "32", "33", "34"])
+def test_a_release_reads_an_export_and_its_tables_are_imported(release, source, tmp_path):
+    with (
+        databases("mariadb", recorded.DATABASES, "CHARACTER SET utf8mb3") as url_of,
+        databases("sqlite", OWN_DATABASES) as own,
+    ):
+        nova = Nova(tmp_path / "nova.conf", url_of)
+        make_tables(release, nova)
+        exported = source.export(nova, "--placement", source.file, nova.file)["copied"]
+        call(release, "placement-status", "--config-file", nova.file, "upgrade", "check")
+        read = json.loads(call(release, "python", Path(__file__).with_name("nova_objects.py"), nova.file))
+        assert (len(read["servers"]), len(read["hosts"])) == (exported["servers"], exported["hosts"])
+        rich = read["servers"][nova.find("<rich> & grüße")]
+        assert (rich["flavor"], len(rich["ports"]), rich["devices"], rich["image"]) == ("private", 2, 3, "x86_64")
+
+        kilonova = Kilonova(tmp_path / "kilonova.conf", own).create()
+        report = kilonova.copy(nova, "--placement", nova.file, kilonova.file)
+        assert report["copied"]["servers"] == exported["servers"] + 1
+        nova.archive(nova.find("new"))
+        kilonova.copy(nova)
+        cells = {"instance_mappings.cell_uuid", "host_mappings.cell_uuid"}
+        assert offline.find_differences(source.dump(), kilonova.dump()) - CHANGED_BY_SAVING == cells

@@ -1,0 +1,84 @@
+"""Moves the two libvirt hosts from Nova to Kilonova and back, as docs/deploy/migrating-from-nova.md says."""
+
+import json
+import time
+
+from tests.openstack.access import ETC, HOSTS, control, wait_long
+from tests.takeover.deployment import NOVA_PORTS, SPARE_PORTS, run
+
+NOVA_APIS = ("nova-api", "nova-metadata")
+NOVA_WORKERS = ("nova-conductor", "nova-scheduler", "nova-compute1", "nova-compute2")
+
+
+def check_hosts():
+    for host in HOSTS:
+        words = ("--config-file", ETC / f"nova-compute{host[-1]}.conf", "--dry-run", "-f", "json")
+        assert json.loads(run("import", "host", *words, host=host))["obstacles"] == []
+
+
+def copy_and_compare(kilonova):
+    """Return the result of the comparison."""
+    assert kilonova.copy("--dry-run")["obstacles"] == []
+    check_hosts()
+    kilonova.copy()
+    kilonova.start_apis(SPARE_PORTS, "spare-")
+    result = kilonova.compare()
+    kilonova.stop("spare-api", "spare-metadata")
+    return result
+
+
+def switch(kilonova):
+    """Replace Nova's control plane. Return the seconds until reads work again, and until writes do."""
+    started = time.monotonic()
+    control("stop", *NOVA_APIS)
+    kilonova.start_apis(NOVA_PORTS)
+    reads = time.monotonic() - started
+    control("stop", *NOVA_WORKERS, *(["placement"] if kilonova.placement else []))
+    kilonova.copy("--final")
+    if kilonova.placement:
+        kilonova.start_placement()
+    kilonova.start_workers()
+    return reads, time.monotonic() - started
+
+
+def adopt(kilonova, host):
+    kilonova.start_agent(host)
+    wait_long(lambda: f"{host}: adopted" in run("import", "status", "--config-file", kilonova.file))
+
+
+def start_nova(admin, name, *, placement):
+    """Start Nova on the databases of a name, and wait until both hosts have reported."""
+    if placement:
+        control("call", "start_placement", name)
+    control("call", "start_nova", name)
+    responds = time.monotonic()
+
+    def read_heartbeats():
+        return {
+            row["host"]: row["updated_at"] for row in admin.compute.get("/os-services?binary=nova-compute")["services"]
+        }
+
+    before = read_heartbeats()
+    wait_long(lambda: not before.items() & read_heartbeats().items(), explain=lambda: control("status"))
+    return responds
+
+
+def go_back(kilonova, admin, name):
+    """Export into new databases of a name, and start Nova on them. Return the seconds without an API."""
+    control("call", "make_nova_databases", name)
+    assert kilonova.export(name, "--dry-run", code=1)["obstacles"][0]["subject"] == "Kilonova"
+    started = time.monotonic()
+    kilonova.stop()
+    kilonova.export(name)
+    for host in HOSTS:
+        run("export", "host", "--config-file", ETC / f"agent{host[-1]}.conf", host=host)
+    return start_nova(admin, name, placement=kilonova.placement) - started
+
+
+def assert_nova_compute_is_locked_out(host):
+    """Start it with its conductor, as an installer would."""
+    name, log = f"nova-compute{host[-1]}", ETC.parent / f"log/nova-compute{host[-1]}.log"
+    control("start", "nova-conductor", name)
+    wait_long(lambda: f"{name} stopped" in control("status"), explain=log.read_text)
+    control("stop", "nova-conductor")
+    assert "compute_id" in log.read_text().rpartition("== started")[2]

@@ -1,0 +1,89 @@
+"""What `kilonova import nova` names as standing in the way, and that it blocks the switch."""
+
+import json
+
+import pytest
+
+from tests.takeover.offline import run
+
+
+def describe(report):
+    return "\n".join(f"{row['subject']}: {row['problem']} {row['remedy']}" for row in report["obstacles"])
+
+
+def test_a_check_names_unfinished_tasks_with_remedies_and_writes_nothing(busy_nova, directory):
+    before = {path: path.read_bytes() for path in directory.glob("*.db")}
+    server = busy_nova.find("shutoff")
+    text = describe(busy_nova.check(code=1))
+    assert f"server {busy_nova.find('rescue')} (rescue): It is in rescue. Unrescue it." in text
+    assert "(verify_resize): Its resize is not confirmed. Confirm or revert the resize." in text
+    assert server not in text
+    assert {path: path.read_bytes() for path in directory.glob("*.db")} == before
+
+
+DAMAGE = [
+    ("nova", "UPDATE instances SET task_state = 'rebooting' WHERE uuid = :id", "the task rebooting"),
+    ("nova", "UPDATE instances SET vm_state = 'dreaming' WHERE uuid = :id", "vm_state"),
+    ("nova", "UPDATE instances SET project_id = NULL WHERE uuid = :id", "project_id"),
+    ("nova", "UPDATE instance_extra SET flavor = '{\"a secret' WHERE instance_uuid = :id", "instance_extra.flavor"),
+    ("nova", "UPDATE instance_extra SET numa_topology = '[1]' WHERE instance_uuid = :id", "numa_topology"),
+    ("nova", "DELETE FROM instance_extra WHERE instance_uuid = :id", "instance_extra"),
+    ("nova", "UPDATE instance_info_caches SET network_info = '[{}]' WHERE instance_uuid = :id", "network_info"),
+    ("nova", "DELETE FROM instances WHERE uuid = :id", "which is not in instances"),
+    ("nova_api", "UPDATE request_specs SET spec = 'a secret' WHERE instance_uuid = :id", "request_specs.spec"),
+    ("nova_api", "DELETE FROM instance_mappings WHERE instance_uuid = :id", "map_instances"),
+]
+
+
+def test_each_damaged_row_is_named_without_its_value(nova):
+    servers = [row[0] for row in nova.sql("nova", "SELECT uuid FROM instances WHERE deleted = 0")]
+    for (database, statement, _), server in zip(DAMAGE, servers, strict=False):
+        nova.sql(database, statement, id=server)
+    lines = describe(nova.check(code=1)).splitlines()
+    assert len(servers) > len(DAMAGE)
+    for (_, _, expected), server in zip(DAMAGE, servers, strict=False):
+        assert any(server in line and expected in line for line in lines), (expected, lines)
+    assert not any("secret" in line or servers[len(DAMAGE)] in line for line in lines)
+
+
+@pytest.mark.usefixtures("short_watch")
+def test_unknown_rows_block_the_switch_until_the_operator_leaves_them_out(nova, kilonova):
+    nova.sql("nova", "CREATE TABLE vendor_notes AS SELECT 1 AS id")
+    nova.sql("nova_api", "ALTER TABLE flavors ADD price INTEGER DEFAULT 3")
+    kilonova.copy(nova, code=1)
+    kilonova.pass_comparison()
+    text = describe(kilonova.copy(nova, "--final", code=1))
+    assert "table vendor_notes in" in text
+    assert "Its column price is unknown" in text
+    assert "read-only copy" in run("import", "status", "--config-file", kilonova.file)
+    warnings = kilonova.copy(nova, "--final", "--leave-out-damaged")["warnings"]
+    assert sum(text.startswith("Left out: table") for text in warnings) == 2
+
+
+@pytest.mark.usefixtures("short_watch")
+def test_a_damaged_server_cannot_be_left_out(nova, kilonova):
+    kilonova.copy(nova)
+    kilonova.pass_comparison()
+    server = nova.find("shutoff")
+    nova.sql("nova", "UPDATE instance_extra SET flavor = '7' WHERE instance_uuid = :id", id=server)
+    assert server in describe(kilonova.copy(nova, "--final", "--leave-out-damaged", code=1))
+    assert "The switch has not been made" in run("import", "finish", "--config-file", kilonova.file, code=1)
+
+
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        ("UPDATE alembic_version SET version_num = '1acf2c98e646'", "is from Nova 28 (2023.2)"),
+        ("UPDATE alembic_version SET version_num = 'feedc0ffee00'", "from Nova 35 or newer"),
+        ("UPDATE services SET version = 75", "from Nova 35 or newer"),
+        ("ALTER TABLE alembic_version RENAME TO migrate_version", "23 (Wallaby) or older"),
+    ],
+)
+def test_other_releases_are_refused_by_name(nova, statement, expected):
+    nova.sql("nova", statement)
+    assert expected in run("import", "nova", "--config-file", nova.file, *nova.cell_options, "--dry-run", code=1)
+
+
+def test_an_option_with_which_kilonova_would_not_start_is_named(nova):
+    nova.file.write_text(nova.file.read_text() + "[filter_scheduler]\nenabled_filters = OurOwnFilter\n")
+    assert "OurOwnFilter" in json.dumps(nova.check(code=1)["obstacles"])

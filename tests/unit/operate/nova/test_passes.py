@@ -1,0 +1,84 @@
+"""Passes of `kilonova import nova`: repeating, interrupting, and the last one."""
+
+import json
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from kilonova.core import clock
+from kilonova.operate.nova import records
+from tests.takeover import offline
+from tests.takeover.offline import run
+
+pytestmark = pytest.mark.usefixtures("short_watch")
+
+KILLED_AT_SECOND_CELL = """
+import os, signal, sys
+from kilonova.operate.nova import server_writing, snapshot
+from tests.takeover import offline
+snapshot.PAGE_SIZE, insert, seen = 5, server_writing.insert, []
+def insert_and_count(connection, table, rows):
+    insert(connection, table, rows)
+    seen.extend([table.name] if rows else [])
+    if seen.count(sys.argv[1]) == 3:
+        os.kill(os.getpid(), signal.SIGKILL)
+server_writing.insert = insert_and_count
+offline.run(*sys.argv[2:])
+"""
+
+
+def test_a_pass_writes_only_what_has_changed(nova, kilonova):
+    first = kilonova.copy(nova)
+    assert first["written"] == first["copied"]["servers"] + first["copied"]["deleted servers"]
+    assert kilonova.copy(nova)["written"] == 0
+    changed, archived = nova.find("shutoff"), nova.find("paused")
+    nova.sql("nova", "INSERT INTO tags (resource_id, tag) VALUES (:id, 'new')", id=changed)
+    nova.sql("nova", "UPDATE instance_actions_events SET traceback = 'x' WHERE id = 1")
+    nova.archive(archived)
+    nova.sql("nova_api", "UPDATE flavors SET name = 'renamed' WHERE flavorid = '1'")
+    assert kilonova.copy(nova)["written"] == 2
+    updated = kilonova.dump()
+    assert archived not in str(updated)
+    assert "renamed" in str(updated["api", "flavors"])
+    kilonova.copy(nova, "--rewrite")
+    assert offline.find_differences(updated, kilonova.dump()) == set()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("table", ["instances", "instance_mappings", records.servers.name])
+def test_a_pass_resumes_after_sigkill(nova, kilonova, table):
+    words = [sys.executable, "-c", KILLED_AT_SECOND_CELL, table, *map(str, kilonova.list_import_words(nova))]
+    assert subprocess.run(words, check=False).returncode == -signal.SIGKILL
+    report = kilonova.copy(nova)
+    assert 0 < report["written"] < report["copied"]["servers"]
+    resumed = kilonova.dump()
+    kilonova.copy(nova, "--rewrite")
+    assert offline.find_differences(resumed, kilonova.dump()) == set()
+
+
+def test_the_last_pass_needs_a_comparison_and_a_nova_that_no_longer_writes(nova, kilonova, monkeypatch):
+    assert "has not been compared" in json.dumps(kilonova.copy(nova, "--final", code=1))
+    kilonova.pass_comparison()
+    with monkeypatch.context() as patch:
+        heartbeat = "UPDATE services SET report_count = report_count + 1 WHERE host = 'sim-0102'"
+        patch.setattr(clock, "sleep", lambda _: nova.sql("nova_cell2", heartbeat))
+        (obstacle,) = kilonova.copy(nova, "--final", code=1)["obstacles"]
+    assert obstacle["problem"].startswith("It still writes: nova-compute on sim-0102")
+    assert "Kilonova now runs the cloud" in kilonova.copy(nova, "--final")["conclusion"]
+    assert "The switch has been made" in run(*kilonova.list_import_words(nova), code=1)
+    finish = ("import", "finish", "--config-file", kilonova.file)
+    assert "No agent has adopted sim-0001" in run(*finish, code=1)
+    assert "the takeover is finished" in run(*finish, "--without-hosts")
+
+
+def test_databases_that_are_in_use_are_not_overwritten(nova, kilonova):
+    kilonova.copy(nova)
+    kilonova.sql("api", "DELETE FROM takeover")
+    assert "which an import would delete" in run(*kilonova.list_import_words(nova), code=1)
+
+
+def test_kilonova_may_not_share_a_virtual_host_with_nova(nova, kilonova):
+    nova.file.write_text(nova.file.read_text().replace(":9/nova", ":9/cell2"))
+    assert "give Kilonova its own" in run(*kilonova.list_import_words(nova), code=1)
