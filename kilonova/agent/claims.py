@@ -55,11 +55,17 @@ class Claims:
     """Thread-safe claims of pinned CPUs, huge pages, PCI devices and mediated devices on an agent's hosts.
 
     placement: tells on which parent devices a server has its mediated devices.
+    adopted_cards: see `ResourceTracker.get_adopted_cards`.
     """
 
     def __init__(
-        self, driver: Driver, settings: AgentSettings, placement: mdev_claims.Allocations | None = None
+        self,
+        driver: Driver,
+        settings: AgentSettings,
+        placement: mdev_claims.Allocations | None = None,
+        adopted_cards: Callable[[str], Mapping[str, str]] = lambda root: {},
     ) -> None:
+        self._adopted_cards = adopted_cards
         self._driver, self.settings, self._placement = driver, settings, placement
         self._inventory = need(driver, Inventory)
         self.memory = MemoryClaims(driver, settings)
@@ -230,6 +236,8 @@ class Claims:
                 settings.report_in_placement,
                 settings.packing_host_numa_cells_allocation_strategy,
             )
+        if offered.in_placement and (adopted := self._adopted_cards(self._inventory.identity(host).uuid)):
+            return replace(offered, adopted_cards=adopted)
         return offered
 
 
@@ -249,7 +257,7 @@ def _find(held: Sequence[DedicatedResources], server: str) -> DedicatedResources
 def _serialize_free(offered: OfferedHardware, held: Sequence[DedicatedResources]) -> FreeResources:
     available = offered.compute_free(held)
     topology = None if available.topology is None else dump_host(available.topology)
-    return FreeResources(topology, pci.to_json(available.pools) if offered.devices else None)
+    return FreeResources(topology, pci.to_json(offered.name_providers(available.pools)) if offered.devices else None)
 
 
 def _build_request(guest: GuestSpec) -> HardwareRequest:

@@ -36,6 +36,7 @@ class OfferedHardware:
     all_devices: by address, including those that guests may not get.
     in_placement, pack: `[pci] report_in_placement` and `[compute] packing_host_numa_cells_allocation_strategy`.
     conditions: by port id, further tags that the port's function must have.
+    adopted_cards: the UUIDs that Nova has chosen for the providers of cards, by address.
     """
 
     topology: HostTopology | None
@@ -44,6 +45,13 @@ class OfferedHardware:
     in_placement: bool
     pack: bool
     conditions: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    adopted_cards: Mapping[str, str] = field(default_factory=dict)
+
+    def name_providers(self, pools: pci.Pools) -> pci.Pools:
+        """Return pools with the UUIDs of their adopted providers."""
+        return tuple(
+            msgspec.structs.replace(pool, provider_uuid=self.adopted_cards.get(pool.provider or "")) for pool in pools
+        )
 
     def select(self, slots: Mapping[str, str]) -> OfferedHardware:
         """Return the hardware with these ports restricted to the functions at these addresses."""
@@ -84,7 +92,7 @@ class OfferedHardware:
     ) -> DedicatedResources:
         """Choose the resources of a new guest. root: the UUID of the host's provider. Raises ClaimRefused."""
         available, request = self.compute_free(others), replace(request, requests=self._narrow(request.requests))
-        cards = to_addresses(root, providers, available.pools) if providers else None
+        cards = to_addresses(root, providers, self.name_providers(available.pools)) if providers else None
         fitted = host_fit.fit(available, request, Limits(**limits) if limits else None, providers=cards, pack=self.pack)
         if not isinstance(fitted, Fitted):
             raise ClaimRefused(reason=str(fitted))

@@ -21,7 +21,7 @@ from kilonova.agent.mdev_claims import Allocations
 from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.provider_config import EVERY_HOST
 from kilonova.agent.settings import AgentSettings
-from kilonova.core import clock, context, seeded_random
+from kilonova.core import clock, context, json, seeded_random
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.virt.driver import Driver, Inventory, Pinning, need
@@ -326,6 +326,7 @@ class ResourceTracker:
         if not self._had_children:
             return
         existing = {row["name"]: row for row in self._placement.list_providers(in_tree=desired.uuid)}
+        self._store_adopted_cards(desired, existing)
         for child in desired.children:
             self._send(replace(child, uuid=existing.pop(child.name, {}).get("uuid", child.uuid)), desired.uuid)
         for row in existing.values():
@@ -338,6 +339,19 @@ class ResourceTracker:
                 self._placement.delete_provider(row["uuid"])
             except Conflict as error:
                 LOG.error("The provider %s is no longer offered but still in use: %s", row["name"], error.text)
+
+    def _store_adopted_cards(self, desired: Provider, existing: dict[str, Any]) -> None:
+        adopted = {
+            child.name.rpartition("_")[2].lower(): uuid
+            for child in desired.children
+            if (uuid := existing.get(child.name, {}).get("uuid", child.uuid)) != child.uuid
+        }
+        if adopted != self.get_adopted_cards(desired.uuid):
+            self._state.set_value(f"cards of {desired.uuid}", json.dump_str(adopted))
+
+    def get_adopted_cards(self, root: str) -> dict[str, str]:
+        """Return the UUIDs that Nova has chosen for the providers of a host's PCI cards, by address."""
+        return dict(json.loads(self._state.get_value(f"cards of {root}") or "{}"))
 
     def _send(self, desired: Provider, parent: str | None = None) -> None:
         for name in filter(_is_custom, desired.inventory):

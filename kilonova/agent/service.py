@@ -108,10 +108,10 @@ class Agent:
         self._state = AgentState(state_dir, settings.sqlite_synchronous)
         self.epoch = self._state.start_epoch()
         self._hosts: Sequence[str] = need(driver, Inventory).hosts()
-        self._claims = Claims(driver, settings, placement)
-        self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
         tracker = CopiedProviderTracker if settings.copied_providers else ResourceTracker
         self._tracker = tracker(placement, driver, self._state, settings)
+        self._claims = Claims(driver, settings, placement, self._tracker.get_adopted_cards)
+        self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
         self._dispatcher = Dispatcher(
             bus,
             driver,

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kilonova.agent.persistent_state import AgentState
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
@@ -205,6 +208,20 @@ alias = {"name": "vf", "vendor_id": "8086", "product_id": "154c", "device_type":
 pci_in_placement = true
 enabled_filters = ComputeFilter, NUMATopologyFilter, PciPassthroughFilter
 """
+
+
+def test_cards_whose_providers_nova_has_created_are_claimed(tmp_path: Path) -> None:
+    state, config = tmp_path / "state", f"{IN_PLACEMENT}[DEFAULT]\nreport_interval = 1\n"
+    with start_cloud(state, hosts=1, config=config) as here:
+        here.provider("sim-0001_0000:80:00.0")
+    with closing(sqlite3.connect(next(state.rglob("placement.db")))) as connection, connection:
+        connection.execute("UPDATE resource_providers SET uuid = '00000000' || substr(uuid, 9) WHERE name LIKE '%:%'")
+    with closing(AgentState(next(state.rglob("agent.db")).parent)) as agent:
+        agent.delete_fingerprints("provider", ["sim-0001"])  # as an adoption does
+    with start_cloud(state, hosts=1, config=config) as here:
+        gpu = flavor(here, "gpu", 1, pci_alias="gpu:1")
+        (server, _) = wait_until(lambda: fill(here.demo.at(VERSION), gpu))
+        assert any(uuid.startswith("00000000") for uuid in here.allocations(server))
 
 
 def test_devices_are_claimed_in_placement_card_by_card(tmp_path: Path) -> None:

@@ -38,7 +38,7 @@ connection = {placement}
 
 
 def _run_without_neutron(words):
-    with mock.patch.object(deployments, "connect_neutron", lambda conf: NeutronCache(None)):
+    with mock.patch.object(deployments, "connect_neutron", return_value=NeutronCache(None)):
         return main([str(word) for word in words])
 
 

@@ -66,7 +66,9 @@ def start_nova(admin, name, *, placement):
 def go_back(kilonova, admin, name):
     """Export into new databases of a name, and start Nova on them. Return the seconds without an API."""
     control("call", "make_nova_databases", name)
-    assert kilonova.export(name, "--dry-run", code=1)["obstacles"][0]["subject"] == "Kilonova"
+    kilonova.export(name, "--dry-run")
+    for host in HOSTS:
+        run("export", "host", "--config-file", ETC / f"agent{host[-1]}.conf", "--dry-run", host=host)
     started = time.monotonic()
     kilonova.stop()
     kilonova.export(name)
@@ -79,6 +81,5 @@ def assert_nova_compute_is_locked_out(host):
     """Start it with its conductor, as an installer would."""
     name, log = f"nova-compute{host[-1]}", ETC.parent / f"log/nova-compute{host[-1]}.log"
     control("start", "nova-conductor", name)
-    wait_long(lambda: f"{name} stopped" in control("status"), explain=log.read_text)
-    control("stop", "nova-conductor")
-    assert "compute_id" in log.read_text().rpartition("== started")[2]
+    wait_long(lambda: "Unable to parse UUID" in log.read_text().rpartition("== started")[2], explain=log.read_text)
+    control("stop", "nova-conductor", name)

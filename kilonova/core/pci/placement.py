@@ -92,5 +92,5 @@ def to_addresses(root: str, providers: Mapping[str, Sequence[str]], pools: Pools
 
     root: UUID of the host's root provider. The UUID of a card that is in no pool is left unchanged.
     """
-    cards = {provider_uuid(root, pool.provider): pool.provider for pool in pools if pool.provider}
+    cards = {pool.provider_uuid or provider_uuid(root, pool.provider): pool.provider for pool in pools if pool.provider}
     return {request: [cards.get(uuid, uuid) for uuid in uuids] for request, uuids in providers.items()}

@@ -31,6 +31,7 @@ class Pool(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
     family: address of the physical function, if both it and its virtual functions are assignable.
     provider: PCI address of the card that is the devices' resource provider, if PCI devices are tracked in Placement.
+    provider_uuid: the UUID of that provider, if Nova has chosen it.
     """
 
     vendor_id: str
@@ -41,6 +42,7 @@ class Pool(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     tags: tuple[tuple[str, str], ...] = ()
     family: str | None = None
     provider: str | None = None
+    provider_uuid: str | None = None
 
     @property
     def kind(self) -> Pool:
