@@ -17,11 +17,12 @@ DURATIONS ?= 5
 WORKERS ?= auto
 HASH_SEED := 0
 PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --durations=$(DURATIONS)
-OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack
+OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack --ignore=tests/takeover
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-resources openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
 	openstack-keys openstack-ceph openstack-cloud-init openstack-kolla
+TAKEOVER_PARTS := takeover-hosts takeover-fake takeover-releases
 # The contract tests of what only users ask of the services
 RESOURCE_TESTS := $(addprefix tests/contract/clients/test_,identity_resources.py image_actions.py network_api.py volume_types.py)
 # The tests that need Manila, Cyborg or Barbican
@@ -34,7 +35,7 @@ NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
 FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow mysqlclient browser-full proofs random-seeds coverage simulate chaos chaos-services attacks growth \
 	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
-	$(OPENSTACK_PARTS)
+	$(TAKEOVER_PARTS) $(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 # oslo.service imports yappi only together with eventlet, and yappi has no wheel for Python 3.15.
 TEST_PACKAGES := --group build --group test --extra postgresql --extra mysql --extra pytest --extra rabbitmq --extra tracing --no-emit-package yappi
@@ -43,7 +44,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-openstack test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) bench bench-scale screenshots find docs dist release lock clean
+.PHONY: help up venv client peers test-integration test-openstack test-takeover test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) bench bench-scale bench-takeover screenshots find docs dist release lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -66,6 +67,9 @@ test-integration: $(VENV)/.dev  ## Run the second tier; as root: .ci/with-servic
 
 test-openstack: $(VENV)/.dev  ## Test beside real OpenStack services; as root on Debian 12 (some with PARTS=openstack-guest)
 	@$(CLOUD) share $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(OPENSTACK_PARTS))
+
+test-takeover: $(VENV)/.dev  ## Take clouds over from a real Nova, and give them back; as root on Debian 12 (some with PARTS=takeover-hosts)
+	@.ci/with-services $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(TAKEOVER_PARTS))
 
 test-differential: $(VENV)/.dev  ## Record a real Nova and compare Kilonova with it; as root on Debian 12 (some with ARGS=flavors)
 	KILONOVA_TEST_COMPUTE=nova $(CLOUD) run $(VENV)/bin/python -m tests.differential.record $(ARGS)
@@ -143,6 +147,20 @@ openstack-cloud-init: $(VENV)/.volumes build/debian-image/disk  ## Boot Debian w
 
 build/debian-image/disk: tests/openstack/setup/debian-image
 	$< $(@D)
+
+# The parts of test-takeover
+
+takeover-hosts: $(VENV)/.volumes  ## Take over running QEMU guests from Nova 34 on two hosts, and give them back
+	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_VARIANT=takeover KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/kilonova-openstack}-takeover \
+		$(CLOUD) run +rbd $(PYTEST) -s -x tests/takeover/test_two_hosts.py $(ARGS)
+
+takeover-fake: $(VENV)/.dev  ## Compare a copy and a twin with a Nova that has 200 servers in two cells
+	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_COMPUTE=nova KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/nova-openstack}-cells \
+		$(CLOUD) run +cell2 $(PYTEST) tests/takeover/test_fake_driver.py tests/takeover/test_twin.py $(ARGS)
+
+takeover-releases: $(VENV)/.dev  ## Export to and import from the tables of Nova 29 to 34, on MariaDB
+	tests/takeover/install-releases
+	$(PYTEST) -n 2 tests/takeover/test_releases.py $(ARGS)
 
 # The other parts of test-full
 
@@ -232,6 +250,9 @@ bench:  ## Compare speed and memory with Nova's and with the goals; as root on a
 bench-scale:  ## Cut off one of three large cells (ARGS=cells), or restart the broker of 1,000 agents (ARGS=broker); as root on Debian 12
 	.ci/with-services --bench sh -c '$(MAKE) -s $(VENV)/.bench && $(VENV)/bin/python -m benchmarks.scale $(ARGS)'
 
+bench-takeover:  ## Import and export 10,000 and 100,000 servers of Nova (ARGS="--sizes 1000 5000"); as root on an idle Debian 12
+	.ci/with-services --bench sh -c '$(MAKE) -s $(VENV)/.bench && $(VENV)/bin/python -m benchmarks.takeover $(ARGS)'
+
 # Other targets
 
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
@@ -277,7 +298,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) $(BENCH_NOVA) .venv-openstack .venv-manila-cyborg .venv-nova .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) $(BENCH_NOVA) .venv-openstack .venv-manila-cyborg .venv-nova .venv-nova-releases .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

@@ -52,7 +52,7 @@ class _Scheduling(LoadScopeScheduling):
         if story or nodeid.startswith("tests/deploy/"):
             return "servers"
         file = nodeid.partition("::")[0]
-        return nodeid if file == "tests/workflows/test_every_workflow.py" else file
+        return nodeid if file in ("tests/workflows/test_every_workflow.py", "tests/takeover/test_releases.py") else file
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -16,6 +16,7 @@ FOLDERS = {
     "tests/guests/": "integration",
     "tests/openstack/test_one_guest.py": "integration",
     "tests/openstack/": "full",
+    "tests/takeover/": "full",
     "tests/suites/installs/test_first_minute.py": "integration",
     "tests/suites/": "full",
 }

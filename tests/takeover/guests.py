@@ -66,6 +66,7 @@ class Guest:
         for operation in operations:
             getattr(self, operation)()
             self.assert_intact()
+            print(f"{self.name}: {operation}")
 
     @contextmanager
     def connected(self):

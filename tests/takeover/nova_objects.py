@@ -11,11 +11,11 @@ import uuid
 from nova import config, context, objects
 from nova.db.main import api as database
 
-config.parse_args(["nova"], default_config_files=sys.argv[1:], configure_db=True, init_rpc=False)
+config.parse_args(["nova"], default_config_files=sys.argv[1:])
 objects.register_all()
 
 DOCUMENTS = ("flavor", "numa_topology", "pci_requests", "keypairs", "trusted_certs", "device_metadata", "resources")
-OTHERS = ("metadata", "system_metadata", "info_cache", "tags", "ec2_ids", "fault")
+OTHERS = ("metadata", "system_metadata", "info_cache", "tags", "fault")
 
 
 def store_again(cell, server):
@@ -26,7 +26,7 @@ def store_again(cell, server):
     server.info_cache.network_info = server.info_cache.network_info
     server.info_cache.save()
     spec = objects.RequestSpec.get_by_instance_uuid(cell, server.uuid)
-    spec.flavor = server.flavor
+    spec.flavor = spec.flavor
     spec.save()
     actions = objects.InstanceActionList.get_by_instance_uuid(cell, server.uuid)
     return {
@@ -36,12 +36,13 @@ def store_again(cell, server):
         "ports": [vif["id"] for vif in server.get_network_info()],
         "devices": len(objects.BlockDeviceMappingList.get_by_instance_uuid(cell, server.uuid)),
         "events": sum(len(objects.InstanceActionEventList.get_by_action(cell, action.id)) for action in actions),
-        "ec2": server.ec2_ids.instance_id,
+        "ec2": objects.EC2InstanceMapping.get_by_uuid(cell, server.uuid).id,
     }
 
 
 def create_like(cell, mapping, model):
-    fields = ("project_id", "user_id", "image_ref", "flavor", "vcpus", "memory_mb", "root_gb", "ephemeral_gb")
+    fields = ("project_id", "user_id", "image_ref", "flavor", "instance_type_id")
+    fields += ("vcpus", "memory_mb", "root_gb", "ephemeral_gb")
     server = objects.Instance(cell, uuid=str(uuid.uuid4()), **{name: getattr(model, name) for name in fields})
     server.update({"display_name": "new", "hostname": "new", "reservation_id": "r-new", "launch_index": 0})
     server.update({"vm_state": "shelved_offloaded", "power_state": 4})

@@ -11,7 +11,12 @@ from tests.takeover import offline, recorded
 from tests.takeover.offline import CELLS, OWN_DATABASES, Kilonova, Nova
 
 RELEASES = Path(__file__).parents[2] / ".venv-nova-releases"
-CHANGED_BY_SAVING = {"instance_extra.created_at", "instance_extra.updated_at", "request_specs.updated_at"}
+CHANGED_BY_SAVING = {
+    "instance_extra.created_at",
+    "instance_extra.updated_at",
+    "request_specs.updated_at",
+    "services.version",
+}
 
 
 def call(release, program, *words):
@@ -65,6 +70,7 @@ def test_a_release_reads_an_export_and_its_tables_are_imported(release, source, 
         call(release, "placement-status", "--config-file", nova.file, "upgrade", "check")
         read = json.loads(call(release, "python", Path(__file__).with_name("nova_objects.py"), nova.file))
         assert (len(read["servers"]), len(read["hosts"])) == (exported["servers"], exported["hosts"])
+        assert read["servers"][nova.find("<rich> & grüße")]["ec2"] == 2
         rich = read["servers"][nova.find("<rich> & grüße")]
         assert (rich["flavor"], len(rich["ports"]), rich["devices"], rich["image"]) == ("private", 2, 3, "x86_64")
 

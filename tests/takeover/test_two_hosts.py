@@ -14,7 +14,8 @@ from tests.openstack.project import new_project
 from tests.takeover import guests, two_hosts
 from tests.takeover.deployment import Kilonova, checksum_databases, run
 
-OPERATIONS = ("hard_reboot", "migrate_live", "resize", "snapshot")
+OPERATIONS = ("migrate_live", "snapshot", "hard_reboot", "resize")
+"""The first two meet the domain as the other service has defined it."""
 
 
 @pytest.fixture
@@ -79,6 +80,7 @@ def test_guests_with_files_a_volume_and_uefi_while_placement_stays(project):
     kilonova = Kilonova("first")
     take_over(kilonova, running)
     original = checksum_nova("nova")
+    doomed.operate("resize")
     delete_and_keep_own_port(project, doomed)
     for guest in running:
         guest.operate(*OPERATIONS)
@@ -92,7 +94,7 @@ def test_guests_with_files_a_volume_and_uefi_while_placement_stays(project):
 
     give_back(kilonova, project, running, "second")
     for guest in running:
-        guest.operate(*reversed(OPERATIONS))
+        guest.operate(*OPERATIONS)
     delete_and_keep_own_port(project, running[0])
 
 
@@ -111,7 +113,7 @@ def test_guests_with_disks_in_ceph_while_placement_is_replaced(project, tmp_path
 
     give_back(kilonova, project, running, "fourth")
     for guest in running:
-        guest.operate(*reversed(OPERATIONS))
+        guest.operate(*OPERATIONS)
     assert ceph.get_root_id(running[0].server) == root
     for guest in running:
         delete_and_keep_own_port(project, guest)

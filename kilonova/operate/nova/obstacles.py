@@ -102,12 +102,10 @@ def _find_refused_setting(instance: Row, aliases: Mapping[str, Alias]) -> str | 
     flavor, properties = msgspec.convert(instance["flavor"], FlavorSpec), _get_image_properties(instance)
     specs = {key: value for key, value in flavor.extra_specs.items() if "VGPU" not in key}  # only its host can tell
     guest = GuestSpec(
-        instance["uuid"],
-        instance["display_name"],
-        instance["hostname"],
-        instance["project_id"],
-        instance["user_id"],
-        *(instance[name] for name in ("vcpus", "memory_mb", "root_gb")),
+        name=instance["display_name"],
+        **{
+            key: instance[key] for key in ("uuid", "hostname", "project_id", "user_id", "vcpus", "memory_mb", "root_gb")
+        },
         image=Image(instance["image_ref"], properties),
         flavor={"extra_specs": specs},
         vifs=msgspec.convert(instance["network_info"] if instance["host"] else [], tuple[Vif, ...]),

@@ -13,7 +13,7 @@ _VERSIONS: Final = {
     "KeyPairList": "1.3", "RequestSpec": "1.14", "SchedulerLimits": "1.0", "TrustedCerts": "1.0",
     "VirtCPUTopology": "1.0",
 }  # fmt: skip
-"""The versions of Nova 29, which the later releases read too."""
+"""Versions that Nova 29 and all later releases read."""
 
 
 def load(text: str | None) -> Any:

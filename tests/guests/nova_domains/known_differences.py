@@ -25,7 +25,7 @@ ON_THE_HOST = {
     "ports without a tap are found by their aliases": ("macvtap|vdpa", r"\+ /devices/interface\S+/alias/@name=ua-.*"),
     "the agent creates the tap": (ALL, r"\+ /devices/interface\S+/target/@managed=no"),
     "the agent adds the tap to the bridge": ("hybrid port", r". /devices/interface\S+/(@type=|source/@bridge=).*"),
-    "libvirt chooses the same back end": ("emulated|multiqueue", r"- /devices/interface\S+/driver/@name=.*"),
+    "libvirt chooses the same back end": ("multiqueue", r"- /devices/interface\S+/driver/@name=.*"),
     "the agent sets the tap's MTU": ("e1000", r"- /devices/interface\S+/mtu/@size=.*"),
     "libvirt chooses the socket": ("guest agent", r"- /devices/channel\S+/source/@.*"),
     "the agent moves the state of a TPM": ("tpm", r"\+ /devices/tpm/backend/@persistent_state=yes"),

@@ -33,6 +33,8 @@ def build_interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
         add(interface, "rom", enabled="no")
     if model == "virtio":
         put(interface, "mtu/@size", vif.network.mtu)
+        if host.settings.emulated and count == 1:  # as Nova does; libvirt migrates only if both have the element
+            put(interface, "driver/@name", "qemu")
         put(interface, "driver/@queues", count if count > 1 else None)
         put(interface, "driver/@rx_queue_size", host.settings.rx_queue_size)
         put(interface, "driver/@packed", properties.PACKED_RING.get_value(spec))

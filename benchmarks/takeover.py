@@ -1,0 +1,127 @@
+"""The passes of a takeover from Nova on MariaDB; see `make bench-takeover`. It exits with 1 if a goal is missed."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+import sqlalchemy as sa
+
+from kilonova.operate.nova.server_reading import SERVER_COLUMNS
+from tests.deploy.temporary_databases import databases
+from tests.takeover import offline, recorded
+
+_LAST_PASS_GOAL = (10_000, 60.0)  # servers, seconds
+_MEMORY_GOAL_MB = 500
+_TOLERANCE = 1.15  # of the time per server in a larger cloud
+_FIRST_ID = 10_000
+_SEQUENCE = sa.literal_column("seq", sa.Integer)
+
+
+def _renumber(value: str) -> sa.ColumnElement[str]:
+    return sa.func.concat(sa.func.lower(sa.func.lpad(sa.func.hex(_SEQUENCE), 8, "0")), value[8:])
+
+
+def _add_copies(nova: offline.Nova, count: int) -> None:
+    """Copy a server that has a port, two migrations and four actions, with its rows in all databases."""
+    server = nova.find("moved")
+    tables = {
+        "nova": (*SERVER_COLUMNS, "instances", "instance_actions_events"),
+        "nova_api": ("instance_mappings", "request_specs"),
+        "placement": ("consumers", "allocations"),
+    }
+    actions = [row["id"] for row in recorded.list_rows("nova", "instance_actions") if server in row.values()]
+    for database, names in tables.items():
+        metadata = recorded.build_tables(database)
+        with sa.create_engine(nova.url_of(database), poolclass=sa.NullPool).begin() as connection:
+            for name in dict.fromkeys(names):
+                rows = recorded.list_rows(database, name)
+                rows = [row for row in rows if server in row.values() or row.get("action_id") in actions]
+                for rank, row in enumerate(rows):
+                    values = {column: _build_value(column, value, server) for column, value in row.items()}
+                    values["id"] = _FIRST_ID + _SEQUENCE * len(rows) + rank
+                    if "action_id" in row:
+                        values["action_id"] = _FIRST_ID + _SEQUENCE * len(actions) + actions.index(row["action_id"])
+                    select = sa.select(*values.values()).select_from(sa.table(f"seq_1_to_{count}"))
+                    connection.execute(metadata.tables[name].insert().from_select(list(values), select))
+
+
+def _build_value(column: str, value: Any, server: str) -> sa.ColumnElement[Any]:
+    if isinstance(value, str) and server in value:
+        return sa.func.replace(value, server, _renumber(server))
+    return _renumber(value) if value and column in ("uuid", "address") else sa.literal(value)
+
+
+def _measure(*words: object) -> tuple[float, float]:
+    """Return the seconds that a command takes, and its peak memory in MB."""
+    started = time.monotonic()
+    command = [sys.executable, "-m", offline.__name__, *map(str, words)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as child:
+        assert child.stdout is not None
+        output = child.stdout.read()
+        _, status, usage = os.wait4(child.pid, 0)
+    if status:
+        raise RuntimeError(f"{words} has failed: {output[-2000:].decode()}")
+    return time.monotonic() - started, usage.ru_maxrss * 1024 / 1e6
+
+
+def _run(size: int, directory: Path) -> dict[str, tuple[float, float]]:
+    names = (*recorded.DATABASES, *(f"new_{name}" for name in recorded.DATABASES), *offline.OWN_DATABASES)
+    with databases("mariadb", names) as url_of:
+        nova = offline.Nova(directory / "nova.conf", url_of)
+        new = offline.Nova(directory / "new.conf", lambda name: url_of(f"new_{name}"))
+        kilonova = offline.Kilonova(directory / "kilonova.conf", url_of).create()
+        for file in (nova.file, kilonova.file):
+            file.write_text(file.read_text().replace("report_interval = 1\n", ""))
+        recorded.restore(url_of)
+        recorded.restore(new.url_of, tables_only=True)
+        nova.end_tasks()
+        _add_copies(nova, size - 200)
+        words = kilonova.list_import_words(nova, "--placement", nova.file, kilonova.file)
+        figures = {"first pass": _measure(*words)}
+        kilonova.pass_comparison()
+        nova.sql("nova", "UPDATE instances SET display_name = 'changed' WHERE id % 100 = 0")
+        figures["last pass"] = _measure(*words, "--final")
+        export = ("export", "nova", "--config-file", kilonova.file, "--into", new.file, *new.cell_options)
+        figures["export"] = _measure(*export, "--placement", kilonova.file, new.file)
+    return figures
+
+
+def main() -> None:
+    """Print the figures of each size, and the goals that are missed."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--sizes", type=int, nargs="+", default=[10_000, 100_000], help="numbers of servers, above 200")
+    missed: list[str] = []
+    per_server: dict[str, float] = {}
+    for size in sorted(parser.parse_args().sizes):
+        with tempfile.TemporaryDirectory(prefix="kilonova-bench-") as directory:
+            figures = _run(size, Path(directory))
+        for step, (seconds, memory) in figures.items():
+            ratio = seconds / size / per_server.setdefault(step, seconds / size)
+            print(
+                json.dumps(
+                    {
+                        "servers": size,
+                        "step": step,
+                        "s": round(seconds, 1),
+                        "MB": round(memory),
+                        "per server": round(ratio, 2),
+                    }
+                ),
+                flush=True,
+            )
+            too_slow = step == "last pass" and size <= _LAST_PASS_GOAL[0] and seconds > _LAST_PASS_GOAL[1]
+            if too_slow or memory > _MEMORY_GOAL_MB or ratio > _TOLERANCE:
+                missed.append(f"MISSED: {step} with {size} servers")
+    sys.exit("\n".join(missed) or None)
+
+
+if __name__ == "__main__":
+    main()
