@@ -32,6 +32,7 @@ def _renumber(value: str) -> sa.ColumnElement[str]:
 def _add_copies(nova: offline.Nova, count: int) -> None:
     """Copy a server that has a port, two migrations and four actions, with its rows in all databases."""
     server = nova.find("moved")
+    ((port,),) = nova.sql("nova", "SELECT uuid FROM virtual_interfaces WHERE instance_uuid = :id", id=server)
     tables = {
         "nova": (*SERVER_COLUMNS, "instances", "instance_actions_events"),
         "nova_api": ("instance_mappings", "request_specs"),
@@ -45,7 +46,7 @@ def _add_copies(nova: offline.Nova, count: int) -> None:
                 rows = recorded.list_rows(database, name)
                 rows = [row for row in rows if server in row.values() or row.get("action_id") in actions]
                 for rank, row in enumerate(rows):
-                    values = {column: _build_value(column, value, server) for column, value in row.items()}
+                    values = {column: _build_value(column, value, (server, port)) for column, value in row.items()}
                     values["id"] = _FIRST_ID + _SEQUENCE * len(rows) + rank
                     if "action_id" in row:
                         values["action_id"] = _FIRST_ID + _SEQUENCE * len(actions) + actions.index(row["action_id"])
@@ -53,10 +54,10 @@ def _add_copies(nova: offline.Nova, count: int) -> None:
                     connection.execute(metadata.tables[name].insert().from_select(list(values), select))
 
 
-def _build_value(column: str, value: Any, server: str) -> sa.ColumnElement[Any]:
-    if isinstance(value, str) and server in value:
-        return sa.func.replace(value, server, _renumber(server))
-    return _renumber(value) if value and column in ("uuid", "address") else sa.literal(value)
+def _build_value(column: str, value: Any, ids: tuple[str, str]) -> sa.ColumnElement[Any]:
+    if found := next((one for one in ids if isinstance(value, str) and one in value), None):
+        return sa.func.replace(value, found, _renumber(found))
+    return _renumber(value) if value and column == "uuid" else sa.literal(value)
 
 
 def _measure(*words: object) -> tuple[float, float]:

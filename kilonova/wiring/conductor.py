@@ -99,17 +99,15 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         handlers |= adoption.build_handlers(api, database)
         parts += _create_cell_jobs(conf, api, database, conductor_name, notifier)
     process_meters = create_meters(conf)
-    reconcilers = ReconcilerLoop(api, meters=process_meters, report_only=partial(_is_taking_over, shared.cells.api))
+    reconcilers = ReconcilerLoop(
+        api, meters=process_meters, report_only=partial(takeover.is_unfinished, shared.cells.api)
+    )
     if API in journals:
         handlers |= reconcilers.handlers()
     parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
     parts += [reconcilers] if API in journals else []
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
     return _create_process(conf, instance, parts, shared, process_meters)
-
-
-def _is_taking_over(api: Database) -> bool:
-    return takeover.get_phase(api) == takeover.SWITCHED
 
 
 def _create_cell_jobs(

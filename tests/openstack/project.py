@@ -110,6 +110,12 @@ class Project:
         self.ports.add(made)
         return made
 
+    def new_isolated_network(self):
+        """Return a network without a gateway."""
+        made = self._create(self.member.network, "network", name="isolated")
+        self.member.network.create("subnet", network_id=made, cidr="10.9.0.0/24", ip_version=4, gateway_ip=None)
+        return made
+
     def new_share(self, protocol="NFS"):
         manila = self.member.share
         made = manila.create("share", share_proto=protocol, size=1)["id"]
@@ -178,9 +184,10 @@ class Server:
 
     @cached_property
     def address(self):
-        """The floating IP of the first port, which is created if it has none."""
+        """The floating IP of the first port, preferably in the routed network, which is created if it has none."""
         neutron = self.project.member.network
-        port = neutron.get(f"/ports?device_id={self.id}")["ports"][0]["id"]
+        ports = neutron.get(f"/ports?device_id={self.id}")["ports"]
+        port = min(ports, key=lambda row: row["network_id"] != self.project.network)["id"]
         found = neutron.get(f"/floatingips?port_id={port}")["floatingips"] or [
             neutron.create("floatingip", floating_network_id=self.project.public, port_id=port)
         ]

@@ -95,7 +95,10 @@ def boot(project, kinds):
         flavors = [project.new_flavor(**size | {"ram": size["ram"] + extra}) for extra in (0, 16, 32)]
         fields = {"name": kind, "flavorRef": flavors[0]}
         if kind == "disks":
-            fields |= {"networks": [{"port": project.new_port()}, {"uuid": project.network}], "config_drive": True}
+            fields |= {
+                "networks": [{"port": project.new_port()}, {"uuid": project.new_isolated_network()}],
+                "config_drive": True,
+            }
         elif kind == "volume":
             fields |= project.root_volume()
         elif kind == "uefi":

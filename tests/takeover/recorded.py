@@ -99,6 +99,8 @@ def restore(url_of, *, tables_only=False, plain_servers=None):
         with engine.begin() as connection:
             if engine.name == "sqlite":
                 connection.exec_driver_sql("PRAGMA synchronous = OFF")
+            elif engine.name in ("mysql", "mariadb"):
+                connection.exec_driver_sql("SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO'")  # the id of VCPU
             metadata.create_all(connection, checkfirst=False)
             for table in metadata.tables.values():
                 wanted = not tables_only or table.name in ("alembic_version", "cell_mappings")

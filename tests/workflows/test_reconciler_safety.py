@@ -18,7 +18,7 @@ from kilonova.conductor import reconciler_loop
 from kilonova.conductor.reconcilers import findings
 from kilonova.core import clock, ids
 from kilonova.db import cell_schema
-from kilonova.db.queries import block_devices
+from kilonova.db.queries import block_devices, takeover
 from kilonova.embedded.network.tables import PORTS
 from kilonova.embedded.resource import lists
 from kilonova.workflows.steps import accelerators
@@ -414,6 +414,18 @@ def test_report_only_mode_changes_nothing_and_logs_a_finding_once(clouds, caplog
     assert (found.reason, caplog.text.count(found.id), len(guests(cloud))) == (findings.REPORT_ONLY, 1, 1)
     assert apply_findings(cloud, "guests") == 1
     assert guests(cloud) == set()
+
+
+def test_reconcilers_only_report_until_a_takeover_is_finished(cloud):
+    done, database = [], cloud.api.cells.api
+    due = findings.Finding("due", "It is due", lambda: done.append(1) or True, grace=0, routine=True)
+    row = replace(reconciler_loop.RECONCILERS[0], find=lambda *_: [due])
+    loop = reconciler_loop.ReconcilerLoop(cloud.api, [row], report_only=lambda: takeover.is_unfinished(database))
+    for phase, expected in ((takeover.SWITCHED, []), (takeover.FINISHED, [1])):
+        with database.write() as connection:
+            takeover.set_phase(connection, phase)
+        loop.run(row.name)
+        assert done == expected
 
 
 def test_report_only_mode_holds_back_every_reconciler(clouds):

@@ -40,6 +40,11 @@ def get_phase(api: Database) -> str | None:
     return phase
 
 
+def is_unfinished(api: Database) -> bool:
+    """Return whether the switch has been made, and the operator has not finished the takeover."""
+    return get_phase(api) == SWITCHED
+
+
 def set_phase(connection: Connection, phase: str) -> None:
     """Store the phase."""
     connection.execute(_DELETE)

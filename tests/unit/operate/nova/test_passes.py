@@ -14,7 +14,7 @@ from tests.takeover.offline import run
 
 pytestmark = pytest.mark.usefixtures("short_watch")
 
-KILLED_AT_SECOND_CELL = """
+KILLED_AT_THIRD_INSERT = """
 import os, signal, sys
 from kilonova.operate.nova import server_writing, snapshot
 from tests.takeover import offline
@@ -47,9 +47,15 @@ def test_a_pass_writes_only_what_has_changed(nova, kilonova):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("table", ["instances", "instance_mappings", records.servers.name])
+@pytest.mark.parametrize(
+    "table",
+    [
+        "instances",
+        *(pytest.param(name, marks=pytest.mark.full) for name in ("instance_mappings", records.servers.name)),
+    ],
+)
 def test_a_pass_resumes_after_sigkill(nova, kilonova, table):
-    words = [sys.executable, "-c", KILLED_AT_SECOND_CELL, table, *map(str, kilonova.list_import_words(nova))]
+    words = [sys.executable, "-c", KILLED_AT_THIRD_INSERT, table, *map(str, kilonova.list_import_words(nova))]
     assert subprocess.run(words, check=False).returncode == -signal.SIGKILL
     report = kilonova.copy(nova)
     assert 0 < report["written"] < report["copied"]["servers"]
