@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
+from benchmarks.process import cpu_seconds
 from kilonova.operate.nova.server_reading import SERVER_COLUMNS
-from tests.deploy.temporary_databases import databases
+from tests.deploy.temporary_databases import SERVERS, databases
 from tests.takeover import offline, recorded
 
 _LAST_PASS_GOAL = (10_000, 60.0)  # servers, seconds
 _MEMORY_GOAL_MB = 500
-_TOLERANCE = 1.15  # of the time per server in a larger cloud
+_TOLERANCE = 1.15  # of the CPU per server in a larger cloud
 _FIRST_ID = 10_000
 _SEQUENCE = sa.literal_column("seq", sa.Integer)
 
@@ -60,20 +61,30 @@ def _build_value(column: str, value: Any, ids: tuple[str, str]) -> sa.ColumnElem
     return _renumber(value) if value and column == "uuid" else sa.literal(value)
 
 
-def _measure(*words: object) -> tuple[float, float]:
-    """Return the seconds that a command takes, and its peak memory in MB."""
-    started = time.monotonic()
+class _Figures(NamedTuple):
+    """cpu: seconds of the command and of the database server. memory: the command's peak in MB."""
+
+    seconds: float
+    cpu: float
+    memory: float
+
+
+def _measure(*words: object) -> _Figures:
+    ((pid_file,),) = offline.execute(os.environ[SERVERS["mariadb"]], "SELECT @@pid_file")
+    server = int(Path(pid_file).read_text())
+    started, server_cpu = time.monotonic(), cpu_seconds(server)
     command = [sys.executable, "-m", offline.__name__, *map(str, words)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as child:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as child:
         assert child.stdout is not None
         output = child.stdout.read()
         _, status, usage = os.wait4(child.pid, 0)
     if status:
         raise RuntimeError(f"{words} has failed: {output[-2000:].decode()}")
-    return time.monotonic() - started, usage.ru_maxrss * 1024 / 1e6
+    cpu = usage.ru_utime + usage.ru_stime + cpu_seconds(server) - server_cpu
+    return _Figures(time.monotonic() - started, cpu, usage.ru_maxrss * 1024 / 1e6)
 
 
-def _run(size: int, directory: Path) -> dict[str, tuple[float, float]]:
+def _run(size: int, directory: Path) -> Iterator[tuple[str, _Figures]]:
     names = (*recorded.DATABASES, *(f"new_{name}" for name in recorded.DATABASES), *offline.OWN_DATABASES)
     with databases("mariadb", names) as url_of:
         nova = offline.Nova(directory / "nova.conf", url_of)
@@ -86,13 +97,12 @@ def _run(size: int, directory: Path) -> dict[str, tuple[float, float]]:
         nova.end_tasks()
         _add_copies(nova, size - 200)
         words = kilonova.list_import_words(nova, "--placement", nova.file, kilonova.file)
-        figures = {"first pass": _measure(*words)}
+        yield "first pass", _measure(*words)
         kilonova.pass_comparison()
         nova.sql("nova", "UPDATE instances SET display_name = 'changed' WHERE id % 100 = 0")
-        figures["last pass"] = _measure(*words, "--final")
+        yield "last pass", _measure(*words, "--final")
         export = ("export", "nova", "--config-file", kilonova.file, "--into", new.file, *new.cell_options)
-        figures["export"] = _measure(*export, "--placement", kilonova.file, new.file)
-    return figures
+        yield "export", _measure(*export, "--placement", kilonova.file, new.file)
 
 
 def main() -> None:
@@ -103,24 +113,13 @@ def main() -> None:
     per_server: dict[str, float] = {}
     for size in sorted(parser.parse_args().sizes):
         with tempfile.TemporaryDirectory(prefix="kilonova-bench-") as directory:
-            figures = _run(size, Path(directory))
-        for step, (seconds, memory) in figures.items():
-            ratio = seconds / size / per_server.setdefault(step, seconds / size)
-            print(
-                json.dumps(
-                    {
-                        "servers": size,
-                        "step": step,
-                        "s": round(seconds, 1),
-                        "MB": round(memory),
-                        "per server": round(ratio, 2),
-                    }
-                ),
-                flush=True,
-            )
-            too_slow = step == "last pass" and size <= _LAST_PASS_GOAL[0] and seconds > _LAST_PASS_GOAL[1]
-            if too_slow or memory > _MEMORY_GOAL_MB or ratio > _TOLERANCE:
-                missed.append(f"MISSED: {step} with {size} servers")
+            for step, (seconds, cpu, memory) in _run(size, Path(directory)):
+                ratio = cpu / size / per_server.setdefault(step, cpu / size)
+                figures = f"{seconds:.0f} s, {cpu:.0f} s of CPU ({ratio:.2f} times as much per server), {memory:.0f} MB"
+                print(f"{size} servers, {step}: {figures}", flush=True)
+                too_slow = step == "last pass" and size <= _LAST_PASS_GOAL[0] and seconds > _LAST_PASS_GOAL[1]
+                if too_slow or memory > _MEMORY_GOAL_MB or ratio > _TOLERANCE:
+                    missed.append(f"MISSED: {step} with {size} servers")
     sys.exit("\n".join(missed) or None)
 
 

@@ -13,8 +13,11 @@ _CHECK_SECONDS: Final = 1.0
 
 
 def while_copy(app: WsgiApp, api: Database) -> WsgiApp:
-    """Wrap an application that starts during an import. It becomes writable within a second of the switch."""
-    if takeover.get_phase(api) != takeover.COPYING:
+    """Wrap an application that starts during an import. It becomes writable within a second of the switch.
+
+    Raises GivenBack.
+    """
+    if not takeover.is_copy(api):
         return app
     is_copy, check_at = True, 0.0
 

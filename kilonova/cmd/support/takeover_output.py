@@ -8,6 +8,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from kilonova.core.escaping import to_printable
+from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
     from kilonova.operate.nova.problems import Obstacle, Report
@@ -27,8 +28,10 @@ def print_report(report: Report, form: str, conclusion: str) -> None:
         }
         print(json.dumps(document, indent=2))
         return
-    _print_section("Contents", (f"{count} {kind}" for kind, count in sorted(report.copied.items())))
-    _print_section("Not copied", (f"{count} rows of {table}: {reason}" for table, reason, count in left_out))
+    _print_section("Contents", (f"{kind}: {count}" for kind, count in sorted(report.copied.items())))
+    _print_section(
+        "Not copied", (f"{format_count(count, 'row')} of {table}: {reason}" for table, reason, count in left_out)
+    )
     _print_section("Warnings", report.warnings)
     _print_section("Obstacles", map(_format_obstacle, report.obstacles))
     print(conclusion)

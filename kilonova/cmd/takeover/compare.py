@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from kilonova.cmd.support import table_output
 from kilonova.cmd.support.progress import ProgressPrinter
 from kilonova.cmd.takeover import deployments, import_nova
+from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
     from kilonova.operate.nova.api_reader import ApiReader
@@ -67,7 +68,7 @@ def _print_result(result: Result, form: str) -> None:
         }
         print(json.dumps(document, indent=2))
         return
-    print(f"Compared: {', '.join(f'{count} {kind}s' for kind, count in sorted(result.compared.items()))}.")
+    print(f"Compared: {', '.join(format_count(count, kind) for kind, count in sorted(result.compared.items()))}.")
     if explained:
         table_output.show(("Field", "Differences", "Explanation"), explained)
     if unexplained:

@@ -42,7 +42,9 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
     """Open Kilonova's API database and cells. Raises BadConfiguration, and the errors of databases and schemas."""
     from kilonova.conf import database_urls
     from kilonova.db.schema_sync import require_api
+    from kilonova.operate.nova.releases import API_REVISION
     from kilonova.sql import connectivity
+    from kilonova.sql.migrate import DatabaseNewer
 
     if not conf.api_database.connection:
         raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
@@ -52,6 +54,12 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
             require_api(api)
             with database_actions.open_cells(conf, api) as cells:
                 yield cells
+    except DatabaseNewer as error:
+        if error.details["revision"] != API_REVISION:
+            raise
+        raise BadConfiguration(
+            f"{conf.config_file[-1]} names a database of Nova, where Kilonova's is expected."
+        ) from error
     finally:
         api.dispose()
 

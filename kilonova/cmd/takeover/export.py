@@ -23,13 +23,30 @@ def configure(parser: argparse.ArgumentParser) -> None:
     nova_options.add_cell_options(nova)
     deployments.add_report_options(nova, "convert and check everything, and leave the new databases empty")
     deployments.add_placement_option(nova, "export")
-    nova.add_argument("--force", action="store_true", help="write in spite of obstacles, as in a rehearsal")
+    nova.add_argument(
+        "--force",
+        action="store_true",
+        help="as a rehearsal: write in spite of obstacles, and let Kilonova go on running the cloud",
+    )
+    cancel = actions.add(
+        "cancel", _cancel, "let Kilonova's services start again after an export that Nova has not used"
+    )
+    deployments.add_files(cancel, "--config-file", "a controller of Kilonova")
     hosts.configure_release(actions.add("host", hosts.release, "prepare this host and its guests for nova-compute"))
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the chosen action and return its exit code."""
     return int(arguments.handler(arguments))
+
+
+def _cancel(arguments: argparse.Namespace) -> int:
+    from kilonova.operate.nova import exporter
+
+    with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
+        exporter.cancel(cells.api)
+    print("Kilonova's services can start. Reconcilers only report until `kilonova import finish`.")
+    return 0
 
 
 def _export(arguments: argparse.Namespace) -> int:
@@ -53,6 +70,6 @@ def _export(arguments: argparse.Namespace) -> int:
     with deployments.open_kilonova(ours) as cells:
         report, written = exporter.export(cells, options)
     conclusion = "Nova's new databases are filled." if written else "Nothing was written."
-    obstacles = f" Obstacles: {len(report.obstacles)}." if report.obstacles else ""
+    obstacles = f" Obstacles: {len(report.obstacles)}." if report.obstacles else " Nothing stands in the way."
     takeover_output.print_report(report, arguments.format, conclusion + obstacles)
     return 1 if report.obstacles and not written else 0

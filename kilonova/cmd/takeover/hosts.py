@@ -46,7 +46,8 @@ def check(arguments: argparse.Namespace) -> int:
         with closing(host.connection):
             report.copied["guests"], found = inspection.inspect_host(host)
         report.obstacles += _convert(found)
-    conclusion = f"Obstacles: {len(report.obstacles)}." if report.obstacles else "An agent can adopt this host."
+        accepted = f"An agent can adopt this machine as the host {host.name}, with the compute node {host.node_uuid}."
+    conclusion = f"Obstacles: {len(report.obstacles)}." if report.obstacles else accepted
     takeover_output.print_report(report, arguments.format, f"Nothing was changed. {conclusion}")
     return 1 if report.obstacles else 0
 

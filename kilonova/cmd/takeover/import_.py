@@ -16,6 +16,7 @@ _PHASES: Final = {
     "copying": "Nova runs the cloud, and Kilonova's databases are a read-only copy.",
     "switched": "Kilonova runs the cloud. Reconcilers only report until `kilonova import finish`.",
     "finished": "Kilonova runs the cloud, and the takeover is finished.",
+    "exported": "The cloud was given back to Nova, and Kilonova's services do not start.",
 }
 
 
@@ -50,7 +51,7 @@ def _show_status(arguments: argparse.Namespace) -> int:
             print(
                 f"Unexplained differences: {comparison['unexplained']}" if comparison else "It has not been compared."
             )
-        elif phase is not None:
+        elif phase in (takeover.SWITCHED, takeover.FINISHED):
             for host, adopted in sorted(last_pass.list_hosts(cells).items()):
                 print(f"{to_printable(host)}: {'adopted' if adopted else 'not adopted'}")
     return 0

@@ -61,7 +61,7 @@ def run(arguments: argparse.Namespace) -> int:
         done += f" Obstacles to the switch: {len(report.obstacles)}."
     else:
         done += (
-            " Kilonova now runs the cloud: start one agent, and then the others."
+            " Kilonova now runs the cloud: start the conductors and schedulers, and then one agent."
             if arguments.final
             else " Nothing in the databases stands in the way."
         )
@@ -110,11 +110,12 @@ class Copier:
         from kilonova.cells.cell_urls import ConfiguredUrls
         from kilonova.compute import settings
         from kilonova.operate.nova import importer, source, target
+        from kilonova.sql.connectivity import translate_errors
 
         ours, theirs = (ConfiguredUrls(conf.database.connection, conf.transport_url) for conf in (self.ours, self.nova))
         neutron, aliases = deployments.connect_neutron(self.ours), settings.from_conf(self.ours).pci_aliases
         options = importer.PassOptions(neutron, aliases, self.rewrite, progress=ProgressPrinter())
-        with source.open_source(self.urls) as opened:
+        with source.open_source(self.urls) as opened, translate_errors(cells.api):
             report = importer.run_pass(opened, target.prepare(opened, cells, ours, theirs), options)
         return self._complete(report, dry_run=False)
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import sqlalchemy as sa
 
-from kilonova.core.errors import Unavailable
+from kilonova.core.errors import Conflict, Unavailable
 from kilonova.db.api_schema import takeover
 from kilonova.db.cell_schema import compute_nodes
 from kilonova.sql.connection import Connection
@@ -17,6 +17,8 @@ COPYING: Final = "copying"
 SWITCHED: Final = "switched"
 """Kilonova runs the cloud. Agents adopt their hosts, and reconcilers only report."""
 FINISHED: Final = "finished"
+EXPORTED: Final = "exported"
+"""The cloud was given back to Nova. No service starts, because it would act on outdated data."""
 
 _READ = sa.select(takeover.c.phase)
 _DELETE = takeover.delete()
@@ -31,6 +33,16 @@ class OnlyCopy(Unavailable):
 
     code = "only_copy"
     message = "The databases are a read-only copy of Nova's until `kilonova import nova --final` has succeeded."
+
+
+class GivenBack(Conflict):
+    """The databases were exported to Nova."""
+
+    code = "given_back"
+    message = (
+        "The cloud was given back to Nova, so these databases are outdated."
+        " If Nova has not run since, `kilonova export cancel` lets Kilonova's services start again."
+    )
 
 
 def get_phase(api: Database) -> str | None:
@@ -58,7 +70,14 @@ def find_node_name(cell: Database, host: str, uuid: str) -> str | None:
     return name
 
 
+def is_copy(api: Database) -> bool:
+    """Return whether the databases are a read-only copy. Raises GivenBack."""
+    if (phase := get_phase(api)) == EXPORTED:
+        raise GivenBack
+    return phase == COPYING
+
+
 def require_not_copy(api: Database) -> None:
-    """Raise OnlyCopy if a service that changes anything must not start yet."""
-    if get_phase(api) == COPYING:
+    """Raise OnlyCopy or GivenBack if a service that changes anything must not start."""
+    if is_copy(api):
         raise OnlyCopy

@@ -12,7 +12,7 @@ from kilonova.operate.nova import snapshot
 from kilonova.operate.nova.problems import Obstacle
 from kilonova.sql import external_database
 
-_HEARTBEATS: Final = {"services": ("binary", "host"), "agents": ("id",)}
+_HEARTBEATS: Final = {"services": "{binary} on {host} (id {id})", "agents": "agent {id}"}
 _WATCHED: Final = (
     "aggregate_hosts", "aggregate_metadata", "aggregates", "block_device_mapping", "build_requests",
     "flavor_extra_specs", "flavor_projects", "flavors", "instance_actions", "instance_groups", "instance_info_caches",
@@ -63,8 +63,6 @@ class ActivityWatch:
 def _read_marks(connection: sa.Connection, name: str, table: sa.Table) -> dict[str, Any]:
     if name in _HEARTBEATS:
         rows = connection.execute(table.select()).mappings()
-        return {
-            f"{' on '.join(str(row[key]) for key in _HEARTBEATS[name])} (id {row['id']})": dict(row) for row in rows
-        }
+        return {_HEARTBEATS[name].format_map(row): dict(row) for row in rows}
     newest = (sa.func.max(table.c[column]) for column in ("id", "updated_at", "deleted_at") if column in table.c)
     return {f"table {name}": tuple(connection.execute(sa.select(sa.func.count(), *newest).select_from(table)).one())}

@@ -1,7 +1,7 @@
 """Fills new databases of Nova, and of Placement, with the present state of a Kilonova deployment.
 
-Kilonova's databases are only read. Each new database is written in one transaction, and none is committed before all
-are complete.
+Each new database is written in one transaction, and none is committed before all are complete. Kilonova's databases
+are then marked as given back, unless the export was a rehearsal.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from kilonova.cells.cell_databases import Cells
 from kilonova.core import json
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
+from kilonova.db.queries import takeover
 from kilonova.operate.nova import obstacles, placement_export, records, request_specs, snapshot, target
 from kilonova.operate.nova.activity import ActivityWatch
 from kilonova.operate.nova.destination import Destination
@@ -35,6 +36,12 @@ from kilonova.sql import external_database
 from kilonova.sql.engine import Database
 
 _UNFINISHED: Final = ("running", "undoing", "parked")
+_COUNTED: Final = {
+    "flavors": "flavors",
+    "aggregates": "aggregates",
+    "instance_groups": "server groups",
+    "key_pairs": "key pairs",
+}
 _NOT_EXPORTED: Final = {
     "archived_rows": "Kilonova has archived these rows",
     "console_auth_tokens": "console URLs expire within minutes; users request new ones",
@@ -50,7 +57,7 @@ class ExportOptions:
 
     placement: the URLs of Kilonova's Placement database and of the new one.
     bridge: `[neutron] ovs_bridge`.
-    force: write also if there are obstacles.
+    force: write also if there are obstacles, as a rehearsal.
     """
 
     nova: NovaUrls
@@ -77,7 +84,18 @@ def export(cells: Cells, options: ExportOptions) -> tuple[Report, bool]:
         written = not options.dry_run and (options.force or not report.obstacles)
         for destination in reversed(run.destinations) if written else ():  # the API database last
             destination.connection.commit()
+    if written and not options.force and takeover.get_phase(cells.api) != takeover.COPYING:
+        with cells.api.write() as connection:
+            takeover.set_phase(connection, takeover.EXPORTED)
     return report, written
+
+
+def cancel(api: Database) -> None:
+    """Let the services start again after an export, as after the switch. Raises TakeoverRefused."""
+    if takeover.get_phase(api) != takeover.EXPORTED:
+        raise TakeoverRefused(reason="The cloud has not been given back to Nova.")
+    with api.write() as connection:
+        takeover.set_phase(connection, takeover.SWITCHED)
 
 
 def _get_url(database: Database) -> str:
@@ -145,6 +163,8 @@ class _Export:
     def _copy_api(self, source: Snapshot, destination: Destination, cell_ids: Mapping[str, int]) -> None:
         for name in API_TABLES:
             rows = source.read(name)
+            if name in _COUNTED:
+                self._report.copied[_COUNTED[name]] += len(rows)
             destination.insert(
                 name,
                 [row | {"cell_id": cell_ids[row["cell_uuid"]]} for row in rows] if name == "host_mappings" else rows,

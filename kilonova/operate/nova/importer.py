@@ -26,6 +26,7 @@ from kilonova.operate.nova.server_import import ConvertedServer
 from kilonova.operate.nova.server_reading import NovaServer
 from kilonova.operate.nova.server_writing import CellWriter
 from kilonova.operate.nova.source import NovaCell, NovaSource
+from kilonova.sql.connectivity import translate_errors
 from kilonova.sql.engine import Database
 
 Progress = Callable[[str, int, int], None]
@@ -69,19 +70,24 @@ def run_pass(source: NovaSource, target: Target | None, options: PassOptions) ->
     if target:
         _replace_tables(target.cells.api, api_schema.metadata.tables, tables)
     for cell in source.cells:
-        tables = settings_import.convert_cell(cell.database, report)
-        writer = None
-        if target:
-            database = target.cells.database(uuids[cell.uuid])
-            records.prepare(database)
-            _replace_tables(database, cell_schema.metadata.tables, tables)
-            _keep_hosts(cell, database)
-            writer = CellWriter(target.cells.api, uuids[cell.uuid], database)
-        _CellPass(source, cell, uuids[cell.uuid], writer, options, report).run()
+        _copy_cell(source, cell, target, options, report)
     leftovers.check(source, report)
     if target:
         _complete(source, target)
     return report
+
+
+def _copy_cell(source: NovaSource, cell: NovaCell, target: Target | None, options: PassOptions, report: Report) -> None:
+    tables = settings_import.convert_cell(cell.database, report)
+    if target is None:
+        _CellPass(source, cell, cell.uuid, None, options, report).run()
+        return
+    uuid = target.cell_uuids[cell.uuid]
+    with translate_errors(database := target.cells.database(uuid)):  # else Nova's open snapshot would be blamed
+        records.prepare(database)
+        _replace_tables(database, cell_schema.metadata.tables, tables)
+        _keep_hosts(cell, database)
+        _CellPass(source, cell, uuid, CellWriter(target.cells.api, uuid, database), options, report).run()
 
 
 def _replace_tables(database: Database, schema: Mapping[str, sa.Table], tables: settings_import.Tables) -> None:

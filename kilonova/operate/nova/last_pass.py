@@ -70,7 +70,7 @@ def list_hosts(cells: Cells) -> dict[str, bool]:
 
 def finish(cells: Cells, *, without_hosts: bool) -> None:
     """End the takeover: reconcilers repair. Raises TakeoverRefused before the switch, or if a host is missing."""
-    if takeover.get_phase(cells.api) in (None, takeover.COPYING):
+    if takeover.is_copy(cells.api) or takeover.get_phase(cells.api) is None:
         raise TakeoverRefused(reason="The switch has not been made: run `kilonova import nova --final` first.")
     if not without_hosts and (missing := sorted(host for host, adopted in list_hosts(cells).items() if not adopted)):
         raise TakeoverRefused(

@@ -35,7 +35,7 @@ def find_common(rows: Mapping[str, list[Row]]) -> Iterator[Obstacle]:
     (instance,) = rows["instances"]
     subject, task = describe_server(instance), instance["task_state"]
     if task:
-        remedy = "Wait until it has ended. If it is stuck, end it with `openstack server set --state`."
+        remedy = "Wait until it has ended. If it is stuck, end it with `openstack server set --state error`."
         yield Obstacle(subject, f"It has the task {task}.", remedy)
     elif instance["vm_state"] in _STATES:
         yield Obstacle(subject, *_STATES[instance["vm_state"]])

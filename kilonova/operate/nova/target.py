@@ -20,6 +20,7 @@ from kilonova.operate.nova.rows import Row
 from kilonova.operate.nova.settings_import import API_TABLES
 from kilonova.operate.nova.source import NovaSource, get_cell_name
 from kilonova.sql import urls
+from kilonova.sql.connectivity import translate_errors
 from kilonova.sql.engine import Database
 
 
@@ -37,7 +38,8 @@ def prepare(source: NovaSource, cells: Cells, ours: ConfiguredUrls, theirs: Conf
     pairs = pair_cells([cell.mapping for cell in source.cells], [row._mapping for row in registered], "Kilonova")
     _check_brokers(source, registered, ours, theirs)
     for cell in cells.list_all():
-        require_cell(cell.database)
+        with translate_errors(cell.database):
+            require_cell(cell.database)
     if phase is None:
         _require_empty(cells.api, api_schema.metadata, (*API_TABLES, "instance_mappings"))
         for cell in cells.list_all():

@@ -71,8 +71,13 @@ def find_obstacles(host: Hypervisor, domain: Domain) -> Iterator[tuple[str, str]
     """Yield each problem of a domain with its remedy."""
     xml, directory = domains.read_xml(domain), host.get_directory(domain.UUIDString()).path
     yield from (entry for path, entry in _UNSUPPORTED.items() if xml.find(path) is not None)
-    if xml.get("type") != host.settings.virt_type or xml.find(f"os/type[@arch='{ARCHITECTURE}']") is None:
-        yield f"It is not an {ARCHITECTURE} guest of virt_type {host.settings.virt_type}.", _REPLACE
+    if xml.get("type") != host.settings.virt_type:
+        yield (
+            f"Its type is {xml.get('type')}, but virt_type is {host.settings.virt_type}.",
+            "Use the files of nova-compute.",
+        )
+    if xml.find(f"os/type[@arch='{ARCHITECTURE}']") is None:
+        yield f"It is not an {ARCHITECTURE} guest.", _REPLACE
     if not domain.isPersistent() or (domain.isActive() and domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE):
         yield "It is being migrated or saved.", "Wait until that has ended."
     if not directory.is_dir():

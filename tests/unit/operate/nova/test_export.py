@@ -1,7 +1,12 @@
 """`kilonova export nova`, checked by importing its result again. tests/takeover gives it to real Nova."""
 
+from functools import partial
+
 import pytest
 
+from kilonova.db.queries import takeover
+from kilonova.sql.engine import Database
+from kilonova.wiring import read_only
 from tests.deploy.temporary_databases import databases
 from tests.takeover import offline, recorded
 from tests.takeover.offline import OWN_DATABASES, Kilonova, Nova, run
@@ -62,3 +67,20 @@ def test_an_export_writes_only_new_databases_and_nothing_while_there_are_obstacl
     kilonova.export(new_nova, "--force")
     assert count_servers(new_nova) == count_servers(busy_nova)
     assert "An export fills only new databases" in export(new_nova)
+
+
+def test_no_service_starts_after_the_cloud_was_given_back(nova, kilonova, new_nova):
+    config = ("--config-file", kilonova.file)
+    kilonova.copy(nova)
+    kilonova.pass_comparison()
+    kilonova.copy(nova, "--final")
+    assert "has not been given back" in run("export", "cancel", *config, code=1)
+    kilonova.export(new_nova)
+    api = Database(kilonova.url_of("api"))
+    for start in (takeover.require_not_copy, partial(read_only.while_copy, None)):
+        with pytest.raises(takeover.GivenBack):
+            start(api)
+    assert "was given back" in run("import", "finish", "--without-hosts", *config, code=1)
+    run("export", "cancel", *config)
+    assert takeover.is_unfinished(api)
+    api.dispose()

@@ -88,3 +88,11 @@ def test_databases_that_are_in_use_are_not_overwritten(nova, kilonova):
 def test_kilonova_may_not_share_a_virtual_host_with_nova(nova, kilonova):
     nova.file.write_text(nova.file.read_text().replace(":9/nova", ":9/cell2"))
     assert "give Kilonova its own" in run(*kilonova.list_import_words(nova), code=1)
+
+
+def test_an_error_names_the_database_that_has_it(nova, kilonova, directory):
+    swapped = ("import", "nova", "--config-file", kilonova.file, "--into", nova.file)
+    assert f"{nova.file} names a database of Nova" in run(*swapped, code=1)
+    kilonova.copy(nova)
+    kilonova.sql("cell2", "DROP TABLE services")
+    assert f"{directory}/cell2.db" in run(*kilonova.list_import_words(nova), code=1)
