@@ -65,6 +65,7 @@ def main():
             objects.MigrationList.get_by_filters(cell, {})
             hosts += [(node.host, node.service_id) for node in objects.ComputeNodeList.get_all(cell)]
             for service in objects.ServiceList.get_by_binary(cell, "nova-compute", include_disabled=True):
+                assert service.version <= objects.service.SERVICE_VERSION, "nova-compute would refuse to start"
                 database.service_update(cell, service.id, {"version": objects.service.SERVICE_VERSION})
             if mapping.name == "cell1":
                 create_like(cell, mapping, found[0])

@@ -69,7 +69,7 @@ def find_differences(before, after):
     for (database, name), rows in before.items():
         columns = rows[0] if rows and name not in ("takeover", "cell_mappings") else ()
         found |= {f"{name}.{column}" for column in columns if read(rows, column) != read(after[database, name], column)}
-    return found
+    return found - {"block_device_mapping.id"}  # generated
 
 
 class Nova:

@@ -25,17 +25,18 @@ def test_only_planted_differences_are_found_and_they_block_the_switch(fake_cloud
     assert fake_cloud.compute.send("GET", url).status_code == 200
     assert fake_cloud.compute.send("DELETE", url).status_code == 503
 
-    rich, broken = named["<rich> & grüße"], named["broken"]
-    sql(f"UPDATE copy_cell2.instances SET display_description = 'planted' WHERE uuid = '{broken}'")
+    # Nova numbers an image when its metadata is first read. The next pass would then repair a server with an image.
+    planted = named["on-volume"]
     for cell in ("cell1", "cell2"):
-        sql(f"UPDATE copy_{cell}.instances SET launch_index = 7 WHERE uuid = '{rich}'")
+        sql(f"UPDATE copy_{cell}.instances SET launch_index = 7, display_description = 'x' WHERE uuid = '{planted}'")
     result = kilonova.compare(code=1)
     assert result["compared"]["server"] == states.total()
-    assert {(row["subject"], row["field"]) for row in result["unexplained"]} == {
-        (f"server {broken}", "server.server.description"),
-        (f"server {rich}", "server.server.OS-EXT-SRV-ATTR:launch_index"),
-        (f"server {rich}", "meta_data.json.launch_index"),
-        (f"server {rich}", "ec2/meta-data/ami-launch-index"),
+    assert {row["subject"] for row in result["unexplained"]} == {f"server {planted}"}
+    assert {row["field"] for row in result["unexplained"]} == {
+        "server.server.description",
+        "server.server.OS-EXT-SRV-ATTR:launch_index",
+        "meta_data.json.launch_index",
+        "ec2/meta-data/ami-launch-index",
     }
 
     problems = "\n".join(row["problem"] for row in kilonova.copy("--final", code=1)["obstacles"])

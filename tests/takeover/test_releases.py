@@ -16,6 +16,7 @@ CHANGED_BY_SAVING = {
     "instance_extra.updated_at",
     "request_specs.updated_at",
     "services.version",
+    "services.updated_at",
 }
 
 

@@ -45,7 +45,10 @@ class HostExporter:
         """Write services, nodes and usage audits. nova-compute reports a host's hardware again at its start."""
         versions = Counter(kept["version"] for kept in self._kept.values() if kept["version"])
         usual = max(versions, key=versions.__getitem__, default=0)
-        version = min(max(usual, self._schema.oldest_service_version), self._schema.newest_service_version)
+        oldest, newest = self._schema.oldest_service_version, self._schema.newest_service_version
+        version = (
+            usual if oldest <= usual <= newest else oldest
+        )  # nova-compute does not start beside newer services only
         services = [row for row in self._source.read("services") if row["binary"] == COMPUTE and not row["deleted"]]
         self._destination.insert("services", [row | {"version": version} for row in services])
         service_ids = {row["host"]: row["id"] for row in services}
