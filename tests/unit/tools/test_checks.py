@@ -113,7 +113,9 @@ def test_every_target_that_runs_tests_is_a_part_of_the_full_tier():
     parts = subprocess.check_output(["make", "-s", "--no-print-directory", "list-parts"], cwd=ROOT, text=True).split()
     # These two rewrite files of the repository. Their tests also run in other parts.
     # The benchmarks measure times, on an idle machine.
-    assert testing - {"screenshots", "test-differential", "bench", "bench-scale"} == set(parts) - {"lint"}
+    assert testing - {"screenshots", "test-differential", "bench", "bench-scale", "bench-takeover"} == set(parts) - {
+        "lint"
+    }
 
 
 def test_parts_go_on_after_a_failure_and_resume_until_a_file_changes(tmp_path, monkeypatch):
