@@ -114,6 +114,7 @@ class Project:
         """Return a network without a gateway."""
         made = self._create(self.member.network, "network", name="isolated")
         self.member.network.create("subnet", network_id=made, cidr="10.9.0.0/24", ip_version=4, gateway_ip=None)
+        self._undo.callback(self.clear)  # its ports go first
         return made
 
     def new_share(self, protocol="NFS"):

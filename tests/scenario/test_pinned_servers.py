@@ -210,6 +210,7 @@ enabled_filters = ComputeFilter, NUMATopologyFilter, PciPassthroughFilter
 """
 
 
+@pytest.mark.full  # it may wait for the next periodic report
 def test_cards_whose_providers_nova_has_created_are_claimed(tmp_path: Path) -> None:
     state, config = tmp_path / "state", f"{IN_PLACEMENT}[DEFAULT]\nreport_interval = 1\n"
     with start_cloud(state, hosts=1, config=config) as here:

@@ -87,3 +87,14 @@ def test_other_releases_are_refused_by_name(nova, statement, expected):
 def test_an_option_with_which_kilonova_would_not_start_is_named(nova):
     nova.file.write_text(nova.file.read_text() + "[filter_scheduler]\nenabled_filters = OurOwnFilter\n")
     assert "OurOwnFilter" in json.dumps(nova.check(code=1)["obstacles"])
+
+
+def test_a_cell_has_only_one_database(nova):
+    words = ("--config-file", nova.file, *nova.cell_options, "--cell-database", "cell1=sqlite:///other.db")
+    assert "names the cell cell1 twice" in run("import", "nova", *words, "--dry-run", code=1)
+
+
+def test_a_twin_needs_a_temporary_directory(nova, tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
+    words = ("--from-nova", nova.file, *nova.cell_options, "--state-dir", tmp_path / "twin", "--port", 0)
+    assert "The twin cannot be written" in run("up", *words, code=1)

@@ -1,9 +1,15 @@
 """The lock that keeps nova-compute from starting on an adopted host."""
 
+from dataclasses import replace
+
 import pytest
 
+from kilonova.bus.adoption import Adoption
 from kilonova.virt.libvirt.host import compute_id
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
+from kilonova.virt.libvirt.nova import adoption
+from kilonova.wiring import libvirt_host
+from tests.unit.virt.libvirt.sample_domains import HOST
 
 NODE = "0123abcd-4567-4000-8000-000000000001"
 
@@ -24,3 +30,19 @@ def test_the_lock_ends_with_the_agent_only_if_nothing_was_changed(tmp_path, is_c
     host.delete()
     assert can_nova_start(tmp_path)
     assert AdoptedHost.find(tmp_path) is None
+
+
+def test_an_adopted_host_refuses_databases_that_do_not_have_it(tmp_path):
+    host = replace(HOST, node_uuid=NODE, adopted=AdoptedHost.create(tmp_path, "node", NODE))
+    with pytest.raises(adoption.AdoptionRefused, match="the databases do not have it"):
+        adoption.adopt(host, tmp_path, lambda request: Adoption())
+
+
+def test_a_host_is_not_given_back_while_its_agent_runs(tmp_path):
+    guard = libvirt_host.HostGuard(HOST, tmp_path, None)
+    guard.start()
+    with pytest.raises(libvirt_host.AgentRunning), libvirt_host._excluding_agent(tmp_path):
+        pass
+    guard.stop()
+    with libvirt_host._excluding_agent(tmp_path):
+        pass
