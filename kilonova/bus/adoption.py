@@ -25,11 +25,13 @@ class Adoption(msgspec.Struct, frozen=True):
     node: the name of its compute node; None if the host was not imported.
     finished: the operator has finished the takeover.
     guests: the specs of those requested guests whose servers are on the host.
+    other_host: the host that has the compute node, if that is not the requested one.
     """
 
     node: str | None = None
     finished: bool = False
     guests: tuple[GuestSpec, ...] = ()
+    other_host: str | None = None
 
 
 adopt_host = Call("adopt_host", "conductor", AdoptHost, Adoption, kind="call", timeout="heartbeat")

@@ -20,8 +20,11 @@ def build_handlers(api: ApiContext, cell: Database) -> dict[str, Handler]:
 
     def handle(_ctx: Context, request: AdoptHost) -> Adoption:
         phase = takeover.get_phase(api.cells.api)
-        if phase is None or (node := takeover.find_node_name(cell, request.host, request.node_uuid)) is None:
+        if phase is None or (found := takeover.find_node(cell, request.node_uuid)) is None:
             return Adoption()
+        host, node = found
+        if host != request.host:
+            return Adoption(other_host=host)
         guests = (_describe(api, cell, request.host, *entry) for entry in request.guests.items())
         return Adoption(node, phase == takeover.FINISHED, tuple(filter(None, guests)))
 

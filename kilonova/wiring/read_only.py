@@ -13,18 +13,18 @@ _CHECK_SECONDS: Final = 1.0
 
 
 def while_copy(app: WsgiApp, api: Database) -> WsgiApp:
-    """Wrap an application that starts during an import. It becomes writable within a second of the switch.
+    """Wrap an application that starts before or during an import. It follows the phase within a second.
 
     Raises GivenBack.
     """
-    if not takeover.is_copy(api):
+    is_unused, is_copy, check_at = takeover.is_unused(api), takeover.is_copy(api), 0.0
+    if not (is_unused or is_copy):
         return app
-    is_copy, check_at = True, 0.0
 
     def get_reason() -> str | None:
-        nonlocal is_copy, check_at
-        if is_copy and clock.monotonic() >= check_at:
-            is_copy = takeover.get_phase(api) == takeover.COPYING
+        nonlocal is_unused, is_copy, check_at
+        if (is_unused or is_copy) and clock.monotonic() >= check_at:
+            is_unused, is_copy = takeover.is_unused(api), takeover.get_phase(api) == takeover.COPYING
             check_at = clock.monotonic() + _CHECK_SECONDS
         return takeover.OnlyCopy().text if is_copy else None
 

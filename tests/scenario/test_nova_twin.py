@@ -2,7 +2,10 @@
 
 import json
 import os
+import shutil
 import socket
+import subprocess
+import sys
 import threading
 from contextlib import closing, suppress
 
@@ -32,6 +35,7 @@ driver = messagingv2
 [filter_scheduler]
 enabled_filters = ComputeFilter,ServerGroupAntiAffinityFilter,NUMATopologyFilter,PciPassthroughFilter
 pci_in_placement = true
+ram_weight_multipler = 5
 [pci]
 alias = {{"name": "gpu", "vendor_id": "10de", "product_id": "20b5",
   "live_migratable": "yes"}}
@@ -193,6 +197,7 @@ def test_options_of_nova_apply_unless_the_user_overrides_them(nova, twin):
     quotas = twin.get("/os-quota-class-sets/default")["quota_class_set"]
     assert (quotas["ram"], quotas["server_groups"], quotas["key_pairs"]) == (123456, 88, 7)
     assert twin.get(f"/servers/{nova.pinned}")["server"]["OS-EXT-SRV-ATTR:instance_name"].startswith("vm-")
+    assert "[filter_scheduler] ram_weight_multipler has no effect" in twin.banner
 
 
 def test_guests_ports_and_volumes_agree_with_the_servers_and_nothing_is_repaired(twin):
@@ -265,7 +270,11 @@ def test_a_host_can_be_full_for_a_while(twin):
 
 
 def test_options_that_do_not_apply_are_refused(nova, twin, refuse, tmp_path):
-    options, existing = nova.list_options(nova.conf), {"state_dir": twin.state_dir}
+    options, existing = nova.list_options(nova.conf), {"state_dir": tmp_path / "stopped"}
+    assert "kilonova down" in refuse(*options, "--fresh", state_dir=twin.state_dir)
+    existing["state_dir"].mkdir()
+    for name in ("state.json", "twin.json"):
+        shutil.copy(twin.state_dir / name, existing["state_dir"])
     assert "has a cloud already" in refuse(*options, **existing)
     assert "--hosts does not apply" in refuse("--hosts", "3", **existing)
     assert "--guests qemu does not apply" in refuse(*options, "--guests", "qemu")
@@ -276,6 +285,13 @@ def test_options_that_do_not_apply_are_refused(nova, twin, refuse, tmp_path):
     assert "contacts no broker and no other service" in refuse(*options, "--config-file", more)
     more.write_text("[filter_scheduler]\nenabled_filters = OurOwnFilter\n")
     assert f"{more}:2" in refuse(*options, "--from-nova", more)
+
+
+def test_a_detached_start_names_a_missing_file_in_one_line(tmp_path):
+    words = ("up", "--port", "0", "--detach", "--state-dir", tmp_path / "state", "--from-nova", tmp_path / "no.conf")
+    done = subprocess.run([sys.executable, "-m", "kilonova.cmd.main", *words], capture_output=True, text=True)
+    (line,) = done.stderr.splitlines()
+    assert (done.returncode, "no.conf" in line) == (1, True)
 
 
 def test_a_reset_returns_to_the_copy_whose_resize_can_be_confirmed(nova, twin):

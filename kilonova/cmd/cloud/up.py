@@ -145,8 +145,9 @@ def run(arguments: argparse.Namespace) -> int:
         raise FileLimitTooLow(needed=_MIN_OPEN_FILES, limit=limit)
     config_files = tuple(_require_readable(path.absolute()) for path in arguments.config_file)
     own_certificate = certificate.from_arguments(arguments)
-    port = get_systemd_port() or find_free_port(arguments.host, arguments.port)
     path = state_dir.get_path(arguments)
+    state_dir.require_not_running(path)  # before the port, which that cloud may have
+    port = get_systemd_port() or find_free_port(arguments.host, arguments.port)
     nova_twin.check_arguments(arguments, path)
     _check_guests(arguments, path)
     file = _read_cloud_file(arguments, path)
@@ -159,20 +160,21 @@ def run(arguments: argparse.Namespace) -> int:
     def try_twin(options: Path, twin: Twin) -> None:
         _try_files(arguments, file, path, (options, *config_files), choose_certificate, twin)
 
-    def acquire() -> StateDir:
+    def acquire() -> tuple[StateDir, list[str]]:
         if arguments.from_nova:
             return nova_twin.create(arguments, path, try_twin)
         if arguments.cloud_file or (arguments.fresh and config_files):
             _try_files(arguments, file, path, config_files, choose_certificate)
-        return state_dir.acquire(path, fresh=arguments.fresh)
+        return state_dir.acquire(path, fresh=arguments.fresh), []
 
     def serve(become_ready: Callable[[], None]) -> int:
         os.umask(0o077)  # databases and logs are for their owner only
-        with acquire() as directory:
+        directory, heading = acquire()
+        with directory:
             settings = _build_settings(arguments, directory, port, config_files, file)
             settings = replace(settings, certificate=choose_certificate(path))
             try:
-                return _serve(settings, directory, become_ready, arguments.detach)
+                return _serve(settings, directory, become_ready, heading, arguments.detach)
             finally:
                 for line in qemu_guests.release_if_idle(path) if qemu_guests.are_enabled(path) else ():
                     print(line)
@@ -256,7 +258,13 @@ def _try_files(
             logging.disable(logging.NOTSET)
 
 
-def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
+def _serve(
+    settings: AllInOneSettings,
+    directory: StateDir,
+    become_ready: Callable[[], None],
+    heading: list[str],
+    detached: bool,
+) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
     notices: list[logging.LogRecord] = []
@@ -279,7 +287,7 @@ def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callab
             if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in given):
                 process["config_options"] = options
             directory.write("process.json", process)
-        lines = build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
+        lines = heading + build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
         lines[-1:-1] = _format_notices(notices, settings.config_files)
         print("\n".join(lines) + "\n", end="", flush=True)  # one write, so that `| head -1` does not end the cloud
         become_ready()

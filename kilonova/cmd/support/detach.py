@@ -9,7 +9,9 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
+from kilonova.conf.errors import ConfigError
 from kilonova.core.errors import KilonovaError
+from kilonova.core.escaping import to_printable
 
 
 def run_in_background(serve: Callable[[Callable[[], None]], int], output: Path) -> int:
@@ -52,8 +54,8 @@ def _serve_child(serve: Callable[[Callable[[], None]], int], writer: int, output
     code = 1
     try:
         code = serve(become_ready)
-    except KilonovaError as error:
-        print(f"kilonova: {error.text}", file=sys.stderr)
+    except (KilonovaError, ConfigError) as error:
+        print(f"kilonova: {to_printable(str(error), keep_lines=True)}", file=sys.stderr)
     except BaseException:
         traceback.print_exc()
     finally:

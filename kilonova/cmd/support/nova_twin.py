@@ -30,6 +30,7 @@ Trial = Callable[[Path, "Twin"], None]
 
 _NEEDS_NOVA: Final = ("api_database", "placement_database", "cell_database", "use_cell_mappings")
 _NOT_FOR_TWINS: Final = ("hosts", "cloud_file", "private_cidr", "public_cidr")
+_MAX_OBSTACLES: Final = 20
 
 
 class TwinOptionInvalid(errors.Invalid):
@@ -86,8 +87,8 @@ def read(path: Path) -> Twin | None:
         raise state_dir.StateDirDamaged(path=str(path / TWIN_DESCRIPTION), reason=error) from error
 
 
-def create(arguments: argparse.Namespace, path: Path, try_options: Trial) -> StateDir:
-    """Copy Nova's cloud into a state directory, print what was copied, and return the directory with its lock.
+def create(arguments: argparse.Namespace, path: Path, try_options: Trial) -> tuple[StateDir, list[str]]:
+    """Copy Nova's cloud into a state directory. Return the directory with its lock, and lines about the copy.
 
     try_options: checks the twin's configuration file. If that or the copy fails, the state directory is unchanged.
     """
@@ -108,8 +109,7 @@ def create(arguments: argparse.Namespace, path: Path, try_options: Trial) -> Sta
         raise TwinNotWritten(path=error.filename or f"{path} or {tempfile.gettempdir()}", reason=reason) from error
     finally:
         _show_progress("", 0, 0)
-    print("\n".join(_describe(twin, report, options.notes)), flush=True)
-    return directory
+    return directory, _describe(twin, report, options.notes)
 
 
 def _has_twin(path: Path) -> bool:
@@ -181,6 +181,8 @@ def _describe(twin: Twin, report: Report, notes: list[str]) -> list[str]:
     lines = [f"Copied from Nova: {', '.join(counts)}."]
     if twin.down_hosts:
         lines.append(f"Down in Nova, and so in the twin: {', '.join(twin.down_hosts)}.")
-    lines += [f"Not copied: {row.subject}: {row.problem}" for row in report.obstacles]
+    lines += [f"Not copied: {row.subject}: {row.problem}" for row in report.obstacles[:_MAX_OBSTACLES]]
+    if more := len(report.obstacles[_MAX_OBSTACLES:]):
+        lines.append(f"Not copied: {more} more, which `kilonova import nova --dry-run` lists.")
     lines += [f"Note: {text}" for text in (*report.warnings, *notes)]
     return [*map(to_printable, lines), ""]

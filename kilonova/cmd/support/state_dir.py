@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NoReturn
 
 from kilonova import __version__
 from kilonova.conf.all_in_one import NAMESPACE_DIR, Secrets
@@ -135,6 +135,13 @@ def require_running(path: Path) -> dict[str, Any]:
     if not process:
         raise NotRunning(path=str(path), option=format_option(path))
     return process
+
+
+def require_not_running(path: Path) -> None:
+    """Raise StateDirInUse if a cloud runs in a state directory. Any other problem is left to `acquire`."""
+    with suppress(StateDirUnusable, StateDirDamaged):
+        if process := read_process_info(path):
+            _raise_in_use(path, process)
 
 
 def read_stored_state(path: Path) -> dict[str, Any]:
@@ -288,7 +295,10 @@ def _lock(path: Path, lock: int) -> None:
             return
         except BlockingIOError:
             clock.sleep(0.1)
-    process = _read_json(path, "process.json") or {}
+    _raise_in_use(path, _read_json(path, "process.json") or {})
+
+
+def _raise_in_use(path: Path, process: dict[str, Any]) -> NoReturn:
     by = f" by process {process['pid']} at {process['url']}" if process.keys() >= {"pid", "url"} else ""
     raise StateDirInUse(path=str(path), by=by, down=format_down_command(path))
 

@@ -7,7 +7,7 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.db.api_schema import takeover
+from kilonova.db.api_schema import host_mappings, takeover
 from kilonova.db.cell_schema import compute_nodes
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -23,8 +23,9 @@ EXPORTED: Final = "exported"
 _READ = sa.select(takeover.c.phase)
 _DELETE = takeover.delete()
 _INSERT = takeover.insert()
-_NODE = sa.select(compute_nodes.c.hypervisor_hostname).where(
-    compute_nodes.c.host == sa.bindparam("b_host"), compute_nodes.c.uuid == sa.bindparam("b_uuid")
+_ANY_HOST = sa.select(host_mappings.c.host).limit(1)
+_NODE = sa.select(compute_nodes.c.host, compute_nodes.c.hypervisor_hostname).where(
+    compute_nodes.c.uuid == sa.bindparam("b_uuid")
 )
 
 
@@ -63,11 +64,17 @@ def set_phase(connection: Connection, phase: str) -> None:
     connection.execute(_INSERT, {"id": 1, "phase": phase})
 
 
-def find_node_name(cell: Database, host: str, uuid: str) -> str | None:
-    """Return the name of a host's compute node, or None unless the cell has the host with this node UUID."""
+def find_node(cell: Database, uuid: str) -> tuple[str, str] | None:
+    """Return the host and the name of a compute node, if the cell has it."""
     with cell.read() as connection:
-        name: str | None = connection.execute(_NODE, {"b_host": host, "b_uuid": uuid}).scalar()
-    return name
+        row = connection.execute(_NODE, {"b_uuid": uuid}).first()
+    return (row.host, row.hypervisor_hostname) if row else None
+
+
+def is_unused(api: Database) -> bool:
+    """Return whether the deployment has neither a host nor a phase, so that an import may still begin."""
+    with api.read() as connection:  # in this order: an import stores the phase before the hosts
+        return connection.execute(_ANY_HOST).first() is None and connection.execute(_READ).first() is None
 
 
 def is_copy(api: Database) -> bool:

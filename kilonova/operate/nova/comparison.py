@@ -56,8 +56,8 @@ class Comparison:
             raise TakeoverRefused(reason=f"{nova.compute.url('')} is Kilonova's API, and not Nova's.")
         if not is_copy:
             raise TakeoverRefused(
-                reason=f"{kilonova.compute.url('')} does not serve the copy. If Kilonova's APIs were started"
-                " before the first pass of the import, restart them."
+                reason=f"{kilonova.compute.url('')} does not serve the copy. Start Kilonova's APIs with the file"
+                " of --into."
             )
         self._readers = replace(nova, version=version), replace(kilonova, version=version)
         self._accepted, self._workers, self._progress = accepted, workers, progress

@@ -48,10 +48,16 @@ class NovaUrls:
                 " Or use the URLs that Nova has stored, with --use-cell-mappings; in a restored dump, these are"
                 " production's."
             )
-        return [
+        urls = [
             url or expand_database_url(row["database_connection"] or "", self.configured)
             for row, url in zip(mappings, given, strict=True)
         ]
+        first: dict[str, str] = {}
+        for name, url in zip(names, urls, strict=True):
+            if url in first:
+                raise TakeoverRefused(reason=f"The cells {first[url]} and {name} have the same database URL.")
+            first[url] = name
+        return urls
 
 
 @dataclass(frozen=True)
@@ -94,4 +100,16 @@ def open_source(urls: NovaUrls) -> Iterator[NovaSource]:
             NovaCell(row, url, stack.enter_context(snapshot.open_nova(url, is_api=False)))
             for row, url in zip(mappings, urls.locate(mappings), strict=True)
         )
+        for cell in cells:
+            _require_own_database(api, cell)
         yield NovaSource(api, cells)
+
+
+def _require_own_database(api: Snapshot, cell: NovaCell) -> None:
+    """Recognize a cell's database by the services of its hosts, because it does not name its cell."""
+    mapped = sorted(row["host"] for row in api.read("host_mappings", "cell_id", [cell.mapping["id"]]))
+    if mapped and not cell.database.read("services", "host", mapped):
+        raise TakeoverRefused(
+            reason=f"{cell.database.name} is not the database of {cell.name}: it has none of that cell's hosts, such as"
+            f" {mapped[0]}. Correct the URL, or remove former hosts with `nova-manage cell_v2 delete_host`."
+        )

@@ -19,6 +19,7 @@ _KEYS: Final = (
     "DEFAULT.internal_service_availability_zone",
     "DEFAULT.max_local_block_devices",
     "DEFAULT.restrict_zones",
+    "DEFAULT.shelved_offload_time",
     "cinder.cross_az_attach",
     "compute.packing_host_numa_cells_allocation_strategy",
     "pci.alias",
@@ -62,7 +63,11 @@ def carry_over(files: Sequence[Path], conf: Any, placement_conf: Any) -> Carried
         for item in value if DECLARED[key].multi else [_NO_QUOTAS if value == _UNIFIED_LIMITS else value]:
             lines.append(f"{name} = {_format_value(item)}")
             origins[len(lines)] = locate(key, assignments)
-    return CarriedOptions("\n".join(lines) + "\n", origins, _list_notes(conf))
+    ignored = [
+        f"{locate(key, assignments)}: {format_key(key)} has no effect in Kilonova."
+        for key in sorted(keys - DECLARED.keys())
+    ]
+    return CarriedOptions("\n".join(lines) + "\n", origins, ignored + _list_notes(conf))
 
 
 def _format_value(value: Any) -> str:

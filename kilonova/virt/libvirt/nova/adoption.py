@@ -57,7 +57,10 @@ def is_due(host: Hypervisor, *, is_first_start: bool) -> bool:
 def adopt(host: Hypervisor, state_path: Path, ask: Callable[[AdoptHost], Adoption]) -> None:
     """Adopt the host, if it was imported from Nova. Raises AdoptionRefused, GuestFailed, and the errors of `ask`."""
     node_uuid = host.node_uuid or compute_id.derive(host.name)
-    if ask(AdoptHost(host.name, node_uuid)).node is None:
+    known = ask(AdoptHost(host.name, node_uuid))
+    if known.other_host:
+        _refuse(host, [f"Its compute_id is that of the host {known.other_host}. Set [DEFAULT] host to that name."])
+    if known.node is None:
         if host.adopted is not None:
             raise AdoptionRefused(host=host.name, reasons="It was adopted before, but the databases do not have it.")
         return

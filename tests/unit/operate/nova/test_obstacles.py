@@ -94,6 +94,19 @@ def test_a_cell_has_only_one_database(nova):
     assert "names the cell cell1 twice" in run("import", "nova", *words, "--dry-run", code=1)
 
 
+@pytest.mark.parametrize(
+    ("databases", "expected"),
+    [
+        (("nova_cell0", "nova_cell2", "nova"), "is not the database of cell1"),
+        (("nova_cell2", "nova", "nova_cell0"), "is not the database of cell2"),
+        (("nova", "nova", "nova_cell2"), "cell0 and cell1 have the same database"),
+    ],
+)
+def test_the_database_of_another_cell_is_refused(nova, databases, expected):
+    cells = [f"--cell-database=cell{number}={nova.url_of(name)}" for number, name in enumerate(databases)]
+    assert expected in run("import", "nova", "--config-file", nova.file, *cells, "--dry-run", code=1)
+
+
 def test_a_twin_needs_a_temporary_directory(nova, tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
     words = ("--from-nova", nova.file, *nova.cell_options, "--state-dir", tmp_path / "twin", "--port", 0)

@@ -8,19 +8,22 @@ from kilonova.sql.engine import Database
 from kilonova.wiring import read_only
 
 
-def test_an_api_refuses_changes_until_the_switch(nova, kilonova, monkeypatch):
+def get_statuses(app):
+    return [webob.Request.blank("/", method=method).get_response(app).status_int for method in ("GET", "DELETE")]
+
+
+def test_an_api_refuses_changes_from_the_first_pass_until_the_switch(nova, kilonova, monkeypatch):
     monkeypatch.setattr(read_only, "_CHECK_SECONDS", 0)
-    kilonova.copy(nova)
     api = Database(kilonova.url_of("api"))
-    app = read_only.while_copy(webob.Response(), api)
+    early = read_only.while_copy(webob.Response(), api)
+    assert get_statuses(early) == [200, 200]
+    kilonova.copy(nova)
+    late = read_only.while_copy(webob.Response(), api)
 
-    def get_statuses():
-        return [webob.Request.blank("/", method=method).get_response(app).status_int for method in ("GET", "DELETE")]
-
-    assert get_statuses() == [200, 503]
+    assert get_statuses(early) == get_statuses(late) == [200, 503]
     with pytest.raises(takeover.OnlyCopy):
         takeover.require_not_copy(api)
     with api.write() as connection:
         takeover.set_phase(connection, takeover.SWITCHED)
-    assert get_statuses() == [200, 200]
+    assert get_statuses(early) == get_statuses(late) == [200, 200]
     api.dispose()
