@@ -21,6 +21,10 @@ from kilonova.operate.nova.versioned_objects import wrap
 
 _OWN_KEYS: Final = (STRICT_HARDWARE, DISK_POOL, EC2_ID_PREFIX, "kilonova_")
 _OUTER_CONNECTION_KEYS: Final = ("driver_volume_type", "multiattach", "shared_targets", "service_uuid", "encryption")
+_DELETED_WITH_SERVER: Final = (
+    "block_device_mapping", "instance_extra", "instance_faults", "instance_info_caches", "instance_metadata",
+    "instance_system_metadata", "migrations",
+)  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -43,7 +47,7 @@ class ServerExporter:
         own = {"instance_uuid": instance["uuid"], "created_at": instance["created_at"]}
         vifs = [] if instance["deleted"] else instance["network_info"]
         cached = [interfaces.to_nova(vif, self.neutron, self.bridge) for vif in vifs]
-        return {
+        converted = {
             "instances": [
                 self._convert_instance(instance, extra, rows["block_device_mapping"]) | kept.get("instances", {})
             ],
@@ -67,6 +71,7 @@ class ServerExporter:
                 for name in ("tags", "share_mapping", "instance_faults", "instance_actions", "instance_actions_events")
             },
         }
+        return converted | _mark_deleted(instance, converted) if instance["deleted"] else converted
 
     def _convert_instance(self, instance: Row, extra: Row, devices: list[Row]) -> Row:
         local = [row for row in devices if (row["source_type"], row["destination_type"]) == ("blank", "local")]
@@ -82,6 +87,12 @@ class ServerExporter:
             "shutdown_terminate": False,
             "default_swap_device": next((row["device_name"] for row in local if row["guest_format"] == "swap"), None),
         }
+
+
+def _mark_deleted(instance: Row, tables: Mapping[str, list[Row]]) -> dict[str, list[Row]]:
+    """Return the tables that Nova changes when it deletes a server. Its API would otherwise still list their rows."""
+    mark = {"deleted": instance["id"], "deleted_at": instance["deleted_at"]}
+    return {name: [row | mark for row in tables[name]] for name in _DELETED_WITH_SERVER} | {"tags": []}
 
 
 def get_ec2_ids(instance: Row) -> dict[str, int]:

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from kilonova.db.queries import takeover
+from kilonova.operate.nova.server_reading import SERVER_COLUMNS
 from kilonova.sql.engine import Database
 from kilonova.wiring import read_only
 from tests.deploy.temporary_databases import databases
@@ -39,6 +40,20 @@ def assert_round_trip(nova, kilonova, new_nova):
 
 def test_an_export_has_all_that_was_imported(nova, kilonova, new_nova):
     assert_round_trip(nova, kilonova, new_nova)
+
+
+def test_a_server_that_kilonova_has_deleted_is_exported_as_nova_deletes_it(nova, kilonova, new_nova):
+    def list_tables_with_rows(deployment, server):
+        statement = "SELECT count(*) FROM {} WHERE instance_uuid = :id AND deleted = 0"
+        tables = (name for name in SERVER_COLUMNS if name not in ("tags", "share_mapping"))
+        return {name for name in tables if deployment.sql("nova", statement.format(name), id=server) != [(0,)]}
+
+    server = nova.find("moved")
+    kilonova.copy(nova)
+    kilonova.sql("cell1", "UPDATE instances SET deleted = 1 WHERE uuid = :id", id=server)
+    kilonova.export(new_nova)
+    assert "migrations" in list_tables_with_rows(nova, server)
+    assert list_tables_with_rows(new_nova, server) == {"instance_actions"}
 
 
 @pytest.mark.full
