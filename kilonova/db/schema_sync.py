@@ -12,12 +12,12 @@ CELL_REVISIONS = "kilonova.db.migrations.cell"
 
 def prepare_api(database: Database) -> None:
     """Create or upgrade the API database's tables. Raises the errors of `sql.migrate.prepare`."""
-    migrate.prepare(database, api_schema.metadata, API_REVISIONS)
+    migrate.prepare(database, api_schema.metadata, API_REVISIONS, main_table="flavors")
 
 
 def prepare_cell(database: Database) -> None:
     """Create or upgrade a cell database's tables. Raises the errors of `sql.migrate.prepare`."""
-    migrate.prepare(database, cell_schema.metadata, CELL_REVISIONS)
+    migrate.prepare(database, cell_schema.metadata, CELL_REVISIONS, main_table="instances")
 
 
 def require_api(database: Database) -> None:

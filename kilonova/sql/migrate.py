@@ -69,6 +69,11 @@ class DatabaseForeign(Conflict):
     message = "The database {database} has a table {table} that Kilonova did not create: give it a database of its own."
 
 
+class DatabaseOfOtherKind(Conflict):
+    code = "database_of_other_kind"
+    message = "The database {database} has another schema, without a table {table}: give each a database of its own."
+
+
 class DatabaseBusy(Conflict):
     code = "database_busy"
     message = "Another process has been changing the tables of {database} for more than {seconds} seconds."
@@ -81,6 +86,7 @@ def prepare(
     *,
     seed: Callable[[own.Connection], None] | None = None,
     unstamped: str | None = None,
+    main_table: str | None = None,
 ) -> None:
     """Create the tables of `metadata`, or upgrade them with the Alembic revisions of the package `scripts`.
 
@@ -89,7 +95,9 @@ def prepare(
     unstamped: the revision to assume for a database that has tables but no Alembic version, because it predates the
     first revision.
 
-    Raises DatabaseNewer, DatabaseForeign and DatabaseBusy, which leave the database unchanged.
+    main_table: a table that every revision has. Different schemas use the same revision numbers.
+
+    Raises DatabaseNewer, DatabaseForeign, DatabaseOfOtherKind and DatabaseBusy, which leave the database unchanged.
     """
     known = list_revisions(scripts)
     if get_revision(database) == known[-1]:
@@ -102,6 +110,8 @@ def prepare(
                 current = _write_first_stamp(connection, unstamped)
             if current in (None, INCOMPLETE):
                 _create(connection, metadata, known[-1], seed)
+            elif main_table and not sa.inspect(connection).has_table(main_table):
+                raise DatabaseOfOtherKind(database=_mask_url(connection), table=main_table)
             elif current not in known:
                 raise DatabaseNewer(database=_mask_url(connection), revision=current)
             elif current != known[-1]:

@@ -17,7 +17,7 @@ def prepare(database: Database) -> None:
 
     Raises the errors of `sql.migrate.prepare`.
     """
-    migrate.prepare(database, metadata, REVISIONS, seed=change_log.create_counters)
+    migrate.prepare(database, metadata, REVISIONS, seed=change_log.create_counters, main_table="resource_providers")
     Writer(database).run(sync_names)
 
 
