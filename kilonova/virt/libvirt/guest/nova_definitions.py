@@ -10,11 +10,13 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from kilonova.virt.libvirt.domain_xml.elements import put, to_text
+from kilonova.virt.libvirt.guest import domain_metadata
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.privileged import as_root
 
 _BACK_END: Final = ("source", "virtualport", "script")
+_RECORD: Final = f"metadata/{{{domain_metadata.NAMESPACE}}}guest"
 
 
 def convert(host: Hypervisor, domain: Domain) -> None:
@@ -24,14 +26,22 @@ def convert(host: Hypervisor, domain: Domain) -> None:
     xml = ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE))
     changed = _use_own_taps(xml)
     if domain.hasManagedSaveImage():
-        if changed and _use_own_taps(
-            saved := ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE))
-        ):
-            domain.managedSaveDefineXML(to_text(saved))
+        if changed or host.adopted:
+            _convert_saved(domain, xml)
     else:
         changed |= _move_variables(host, xml)
     if changed:
         host.connection.get().defineXML(to_text(xml))
+
+
+def _convert_saved(domain: Domain, definition: ET.Element) -> None:
+    """Convert the XML with which a suspended domain resumes. It lacks Kilonova's record if Nova has saved it."""
+    saved = ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE))
+    lacks_record = saved.find(_RECORD) is None
+    if lacks_record:
+        next(saved.iterfind("metadata")).extend(definition.findall(_RECORD))
+    if _use_own_taps(saved) or lacks_record:
+        domain.managedSaveDefineXML(to_text(saved))
 
 
 def _use_own_taps(xml: ET.Element) -> bool:

@@ -31,7 +31,9 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     port = PluggedPort.from_vif(host, spec.uuid, vif) if bindings.joins_open_vswitch(vif) else None
     link = _list_links(host).get(tap)
     replugged = host.os_vif is not None and os_vif_ports.read_record(host, tap) != port and not _has_carrier(link)
-    if replugged or (link is not None and _is_multi_queue(link) != multi_queue):
+    # libvirt deletes the taps of Nova's guests when they stop. A userspace datapath would not open the new tap.
+    lost_tap = link is None and port is not None and bindings.has_tap(vif) and not port.hybrid
+    if replugged or lost_tap or (link is not None and _is_multi_queue(link) != multi_queue):
         _delete(host, tap, vif.vif_type if port is None else "ovs")
         link = None
     if port is not None and host.os_vif is not None:
