@@ -138,10 +138,11 @@ class Kilonova:
     def copy(self, nova, *options, code=0):
         return json.loads(run(*self.list_import_words(nova, "-f", "json", *options), code=code))
 
-    def pass_comparison(self):
+    def pass_comparison(self, placement_url="http://127.0.0.1:9/"):
         """Store what a comparison without differences stores."""
+        summary = {"unexplained": 0, "nova_urls": [], "placement_url": placement_url}
         with deployments.open_kilonova(deployments.load([self.file])) as cells, cells.api.write() as connection:
-            records.write_fact(connection, records.COMPARISON, {"unexplained": 0, "nova_urls": []})
+            records.write_fact(connection, records.COMPARISON, summary)
 
     def export(self, nova, *options, code=0):
         words = ("--config-file", self.file, "--into", nova.file, *nova.cell_options, "-f", "json", *options)

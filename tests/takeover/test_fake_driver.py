@@ -39,6 +39,8 @@ def test_only_planted_differences_are_found_and_they_block_the_switch(fake_cloud
         "ec2/meta-data/ami-launch-index",
     }
 
-    problems = "\n".join(row["problem"] for row in kilonova.copy("--final", code=1)["obstacles"])
-    for expected in ("It has 4 unexplained differences", "Its API still responds", "It still writes: nova-"):
+    problems = "\n".join(
+        "{subject}: {problem}".format_map(row) for row in kilonova.copy("--final", code=1)["obstacles"]
+    )
+    for expected in ("4 unexplained differences", "Nova: Its API", "Placement: Its API", "It still writes: nova-"):
         assert expected in problems

@@ -79,6 +79,6 @@ def test_a_release_reads_an_export_and_its_tables_are_imported(release, source, 
         report = kilonova.copy(nova, "--placement", nova.file, kilonova.file)
         assert report["copied"]["servers"] == exported["servers"] + 1
         nova.archive(nova.find("new"))
-        kilonova.copy(nova)
+        kilonova.copy(nova, "--keep-placement")
         cells = {"instance_mappings.cell_uuid", "host_mappings.cell_uuid"}
         assert offline.find_differences(source.dump(), kilonova.dump()) - CHANGED_BY_SAVING == cells

@@ -34,12 +34,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Compare, and print the differences. Returns 1 if one is unexplained."""
     from kilonova.operate.nova.comparison import Comparison
+    from kilonova.wiring.service_users import ServiceUsers
 
     nova, ours = deployments.load(arguments.config_file), deployments.load(arguments.into)
     readers = _create_reader(arguments.nova, ours, nova), _create_reader(arguments.kilonova, ours, ours)
     with deployments.open_kilonova(ours) as cells:
         comparison = Comparison(*readers, arguments.accept, arguments.workers, ProgressPrinter())
-        result = comparison.run(cells.api, lambda: import_nova.Copier(arguments, nova, ours).copy(cells))
+        placement_url = ServiceUsers(ours).create_client("placement").url("/")
+        result = comparison.run(cells.api, lambda: import_nova.Copier(arguments, nova, ours).copy(cells), placement_url)
     _print_result(result, arguments.format)
     return 1 if result.unexplained else 0
 

@@ -74,9 +74,23 @@ def connect_neutron(conf: Any) -> NeutronCache:
 
 
 def add_placement_option(parser: argparse.ArgumentParser, what: str) -> None:
-    """Add --placement."""
+    """Add --placement and --keep-placement."""
+    choice = parser.add_mutually_exclusive_group()
     text = f"also {what} Placement; the files name the database to read, and the one to fill"
-    parser.add_argument("--placement", nargs=2, type=Path, metavar=("FROM_FILE", "INTO_FILE"), help=text)
+    choice.add_argument("--placement", nargs=2, type=Path, metavar=("FROM_FILE", "INTO_FILE"), help=text)
+    text = "go on using the Placement that runs now, although an import has copied it"
+    choice.add_argument("--keep-placement", action="store_true", help=text)
+
+
+def require_placement_choice(arguments: argparse.Namespace, cells: Cells) -> None:
+    """Raise BadConfiguration if Placement was imported, and the command line does not say what becomes of it."""
+    from kilonova.operate.nova import records
+
+    if records.read_fact(cells.api, records.PLACEMENT) and not (arguments.placement or arguments.keep_placement):
+        raise BadConfiguration(
+            "An import has copied Placement, and its other database is outdated. Add --placement FROM_FILE INTO_FILE,"
+            " or --keep-placement to go on using the Placement that runs now."
+        )
 
 
 def get_placement_urls(files: Sequence[Path]) -> tuple[str, str]:

@@ -45,7 +45,10 @@ def _cancel(arguments: argparse.Namespace) -> int:
 
     with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
         exporter.cancel(cells.api)
-    print("Kilonova's services can start. Reconcilers only report until `kilonova import finish`.")
+    print(
+        "Kilonova's services can start, on the data from before the export: make sure that Nova has not run since."
+        " Reconcilers only report until `kilonova import finish`."
+    )
     return 0
 
 
@@ -68,6 +71,7 @@ def _export(arguments: argparse.Namespace) -> int:
         progress=ProgressPrinter(),
     )
     with deployments.open_kilonova(ours) as cells:
+        deployments.require_placement_choice(arguments, cells)
         report, written = exporter.export(cells, options)
     conclusion = "Nova's new databases are filled." if written else "Nothing was written."
     obstacles = f" Obstacles: {len(report.obstacles)}." if report.obstacles else " Nothing stands in the way."

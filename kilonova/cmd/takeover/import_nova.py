@@ -55,18 +55,28 @@ def run(arguments: argparse.Namespace) -> int:
         done = "Nothing was written."
     else:
         with deployments.open_kilonova(ours) as cells:
+            deployments.require_placement_choice(arguments, cells)
             report = copier.switch(cells) if arguments.final else copier.copy(cells)
+            _record_placement(arguments, cells)
         done = f"The copy is up to date ({report.written} servers written)."
     if report.obstacles:
         done += f" Obstacles to the switch: {len(report.obstacles)}."
     else:
+        placement = "its Placement, " if arguments.placement else ""
         done += (
-            " Kilonova now runs the cloud: start the conductors and schedulers, and then one agent."
+            f" Kilonova now runs the cloud: start {placement}the conductors and schedulers, and then one agent."
             if arguments.final
             else " Nothing in the databases stands in the way."
         )
     takeover_output.print_report(report, arguments.format, done)
     return 1 if report.obstacles else 0
+
+
+def _record_placement(arguments: argparse.Namespace, cells: Cells) -> None:
+    from kilonova.operate.nova import records
+
+    with cells.api.write() as connection:
+        records.write_fact(connection, records.PLACEMENT, bool(arguments.placement))
 
 
 def _check_options(arguments: argparse.Namespace) -> None:
@@ -130,9 +140,8 @@ class Copier:
         watch = ActivityWatch("Nova", watched, self.nova.report_interval)
 
         def copy() -> Report:
-            unmet = list(
-                last_pass.find_unmet_conditions(cells.api, ServiceUsers(self.ours).create_transport("keystone"))
-            )
+            transport = ServiceUsers(self.ours).create_transport("keystone")
+            unmet = list(last_pass.find_unmet_conditions(cells.api, transport, replaces_placement=bool(self.placement)))
             report = self.copy(cells)
             report.obstacles += unmet
             return report

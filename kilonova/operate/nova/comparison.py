@@ -64,8 +64,8 @@ class Comparison:
         self._owners: dict[str, _Read] = {}
         self._result = Result()
 
-    def run(self, api: Database, catch_up: Callable[[], object]) -> Result:
-        """Compare, and store the result for the last pass. catch_up: runs a pass of the import."""
+    def run(self, api: Database, catch_up: Callable[[], object], placement_url: str) -> Result:
+        """Compare, and store the result and the APIs' URLs for the last pass. catch_up: runs a pass of the import."""
         catch_up()
         servers = {
             uuid for reader in self._readers for flag in (False, True) for uuid in reader.list_servers(deleted=flag)
@@ -92,7 +92,7 @@ class Comparison:
         nova = self._readers[0]
         with api.write() as connection:
             summary = {"unexplained": len(found), "nova_urls": [nova.compute.url("/"), nova.metadata_url]}
-            records.write_fact(connection, records.COMPARISON, summary)
+            records.write_fact(connection, records.COMPARISON, summary | {"placement_url": placement_url})
         return self._result
 
     def _compare_collections(self, *, first: bool) -> list[Difference]:

@@ -18,8 +18,8 @@ from kilonova.sql.engine import Database
 _COMPARE = "Run `kilonova import compare` while Nova's API runs."
 
 
-def find_unmet_conditions(api: Database, transport: Transport) -> Iterator[Obstacle]:
-    """Yield an obstacle unless the latest comparison has passed, and Nova's API has stopped since."""
+def find_unmet_conditions(api: Database, transport: Transport, *, replaces_placement: bool) -> Iterator[Obstacle]:
+    """Yield an obstacle unless the latest comparison has passed, and the APIs that are replaced have stopped since."""
     comparison: dict[str, Any] | None = records.read_fact(api, records.COMPARISON)
     if comparison is None:
         yield Obstacle("comparison", "The copy has not been compared with Nova.", _COMPARE)
@@ -27,14 +27,13 @@ def find_unmet_conditions(api: Database, transport: Transport) -> Iterator[Obsta
     if comparison["unexplained"]:
         problem = f"It has {comparison['unexplained']} unexplained differences."
         yield Obstacle("comparison", problem, f"Remove or accept them. {_COMPARE}")
-    for url in comparison["nova_urls"]:
-        if _is_nova_responding(transport, url):
-            yield Obstacle(
-                "Nova", f"Its API still responds at {url}.", "Stop it: it sends no heartbeats, but it writes."
-            )
+    apis = [("Nova", url) for url in comparison["nova_urls"]]
+    for name, url in apis + ([("Placement", comparison["placement_url"])] if replaces_placement else []):
+        if _is_responding(transport, url):
+            yield Obstacle(name, f"Its API still responds at {url}.", "Stop it: it sends no heartbeats, but it writes.")
 
 
-def _is_nova_responding(transport: Transport, url: str) -> bool:
+def _is_responding(transport: Transport, url: str) -> bool:
     """Return whether something other than Kilonova's read-only API, or a proxy without a back end, responds."""
     try:
         status, headers, _ = transport.send("GET", url, {}, None)

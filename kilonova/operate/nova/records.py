@@ -35,6 +35,8 @@ SOURCES: Final = "sources"
 """In the API database: the locations of Nova's databases, that of the API database first."""
 COMPARISON: Final = "comparison"
 """In the API database: the result of the latest comparison."""
+PLACEMENT: Final = "placement"
+"""In the API database: whether Placement is imported too."""
 HOST_PREFIX: Final = "host "
 """In a cell, followed by the UUID of a compute node: its service's version and its rows of `pci_devices`."""
 

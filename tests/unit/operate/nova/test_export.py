@@ -22,7 +22,9 @@ def count_servers(nova):
 def assert_round_trip(nova, kilonova, new_nova):
     kilonova.copy(nova, "--placement", nova.file, kilonova.file)
     before = kilonova.dump()
-    assert kilonova.export(new_nova, "--dry-run")["obstacles"] == []
+    export = ("export", "nova", "--config-file", kilonova.file, "--into", new_nova.file, *new_nova.cell_options)
+    assert "Add --placement" in run(*export, code=1)
+    assert kilonova.export(new_nova, "--dry-run", "--keep-placement")["obstacles"] == []
     assert count_servers(new_nova) == 0
     kilonova.export(new_nova, "--placement", kilonova.file, new_nova.file)
     for database, statement in (
@@ -31,7 +33,7 @@ def assert_round_trip(nova, kilonova, new_nova):
         ("nova", "SELECT id, uuid, host, vm_state, power_state, deleted, user_data FROM instances"),
     ):
         assert sorted(new_nova.sql(database, statement)) == sorted(nova.sql(database, statement))
-    kilonova.copy(new_nova, "--rewrite")
+    kilonova.copy(new_nova, "--rewrite", "--keep-placement")
     assert offline.find_differences(before, kilonova.dump()) == {
         "instance_extra.created_at",
         "instance_extra.updated_at",

@@ -4,11 +4,14 @@ import json
 import signal
 import subprocess
 import sys
+import threading
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 
 from kilonova.core import clock
 from kilonova.operate.nova import records
+from tests.deploy.temporary_databases import databases
 from tests.takeover import offline
 from tests.takeover.offline import run
 
@@ -55,6 +58,17 @@ def test_a_pass_writes_only_what_has_changed(nova, kilonova):
     ],
 )
 def test_a_pass_resumes_after_sigkill(nova, kilonova, table):
+    assert_resumes(nova, kilonova, table)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", ["postgresql", "mariadb"])
+def test_a_pass_into_a_server_resumes_after_sigkill(nova, kind, tmp_path):
+    with databases(kind, offline.OWN_DATABASES) as url_of:
+        assert_resumes(nova, offline.Kilonova(tmp_path / "kilonova.conf", url_of).create(), "instances")
+
+
+def assert_resumes(nova, kilonova, table):
     words = [sys.executable, "-c", KILLED_AT_THIRD_INSERT, table, *map(str, kilonova.list_import_words(nova))]
     assert subprocess.run(words, check=False).returncode == -signal.SIGKILL
     report = kilonova.copy(nova)
@@ -77,6 +91,25 @@ def test_the_last_pass_needs_a_comparison_and_a_nova_that_no_longer_writes(nova,
     finish = ("import", "finish", "--config-file", kilonova.file)
     assert "No agent has adopted sim-0001" in run(*finish, code=1)
     assert "the takeover is finished" in run(*finish, "--without-hosts")
+
+
+def test_an_imported_placement_is_stopped_and_copied_again_unless_the_operator_keeps_it(nova, kilonova):
+    both = ("--placement", nova.file, kilonova.file)
+    kilonova.copy(nova, *both)
+    with HTTPServer(("127.0.0.1", 0), SimpleHTTPRequestHandler) as placement:
+        kilonova.pass_comparison(f"http://127.0.0.1:{placement.server_port}/placement")
+        assert "Add --placement" in run(*kilonova.list_import_words(nova, "--final"), code=1)
+        threading.Thread(target=placement.handle_request, daemon=True).start()
+        assert [row["subject"] for row in kilonova.copy(nova, *both, "--final", code=1)["obstacles"]] == ["Placement"]
+    kilonova.copy(nova, "--keep-placement")
+    assert "start the conductors" in kilonova.copy(nova, "--final")["conclusion"]
+
+
+def test_a_database_of_placement_gets_no_tables_of_a_cell(kilonova, tmp_path):
+    before = kilonova.sql("placement_copy", "SELECT name FROM sqlite_master")
+    (file := tmp_path / "cell.conf").write_text(f"[database]\nconnection = {kilonova.url_of('placement_copy')}\n")
+    assert "has another schema" in run("db", "sync", "--config-file", file, code=1)
+    assert kilonova.sql("placement_copy", "SELECT name FROM sqlite_master") == before
 
 
 def test_databases_that_are_in_use_are_not_overwritten(nova, kilonova):
