@@ -42,6 +42,13 @@ class Guest:
         path = rest.partition(">")[2].partition("<")[0]
         return control("on", host, "sh", "-c", 'od -An -v -tx1 "$0" | tr -d " \n"', path).count(BOOT_COUNTER)
 
+    def start(self):
+        self.server.act("os-start")
+        self.server.booted()
+
+    def resume(self):
+        self.server.act("resume")
+
     def hard_reboot(self):
         self.server.act("reboot", {"type": "HARD"})
         self.server.booted()
@@ -87,7 +94,7 @@ class Guest:
 
 
 def boot(project, kinds):
-    """Boot a guest of each kind at once. Kinds: `disks`, `volume` and `uefi`."""
+    """Boot a guest of each kind at once. Kinds: `plain`, `disks`, `volume` and `uefi`."""
     sizes = {"disks": {"OS-FLV-EXT-DATA:ephemeral": 1, "swap": 16}, "uefi": {"ram": 256}}
     servers = []
     for kind in kinds:

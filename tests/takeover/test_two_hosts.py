@@ -67,20 +67,25 @@ def list_ports(project, guest):
 
 
 def test_guests_with_files_a_volume_and_uefi_while_placement_stays(project):
-    doomed, *running = guests.boot(project, ["disks", "disks", "volume", "uefi"])
+    idle, doomed, *running = guests.boot(project, ["plain", "disks", "disks", "volume", "uefi"])
     boots = running[-1].count_boots()
 
     attempt = Kilonova("attempt")
     take_over(attempt, running)
     two_hosts.assert_nova_compute_is_locked_out("host1")
+    two_hosts.assert_agent_refuses_another_hosts_file(attempt)
     attempt.stop()
     two_hosts.start_nova(project.admin, "nova", placement=False)
     doomed.operate("hard_reboot")
+    doomed.server.act("os-stop", then="SHUTOFF")
+    idle.server.act("suspend", then="SUSPENDED")
 
     kilonova = Kilonova("first")
     take_over(kilonova, running)
     original = checksum_nova("nova")
-    doomed.operate("resize")
+    idle.operate("resume")
+    idle.server.act("suspend", then="SUSPENDED")
+    doomed.operate("start", "resize")
     delete_and_keep_own_port(project, doomed)
     for guest in running:
         guest.operate(*OPERATIONS)
@@ -93,6 +98,7 @@ def test_guests_with_files_a_volume_and_uefi_while_placement_stays(project):
     run("import", "finish", "--config-file", kilonova.file)
 
     give_back(kilonova, project, running, "second")
+    idle.operate("resume")
     for guest in running:
         guest.operate(*OPERATIONS)
     delete_and_keep_own_port(project, running[0])

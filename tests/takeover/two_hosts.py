@@ -77,6 +77,12 @@ def go_back(kilonova, admin, name):
     return start_nova(admin, name, placement=kilonova.placement) - started
 
 
+def assert_agent_refuses_another_hosts_file(kilonova):
+    kilonova.stop("agent1")
+    refusal = run("agent", "--config-file", ETC / "agent2.conf", host="host1", code=1)
+    assert "Its compute_id is that of the host host1" in refusal
+
+
 def assert_nova_compute_is_locked_out(host):
     """Start it with its conductor, as an installer would."""
     name, log = f"nova-compute{host[-1]}", ETC.parent / f"log/nova-compute{host[-1]}.log"

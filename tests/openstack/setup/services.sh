@@ -2,7 +2,7 @@
 # Configures and starts the services beside Kilonova. All of it runs on the controller, and can be repeated.
 
 CONTROLLER=198.51.100.10
-NEUTRON_TEMPLATES=() # see takeover.sh
+GLANCE_TEMPLATES=() NEUTRON_TEMPLATES=() # see takeover.sh
 FSID=5b1e6a52-7c0d-4f39-9a44-0c6f1d2e8b73
 POPULATE=(env "PYTHONPATH=$ROOT" "$ROOT/.venv/bin/python" "$SETUP/populate.py")
 
@@ -79,7 +79,7 @@ up_keystone() {
 await_keystone() { await test -e "$STATE/done/populate-identity" && await_api keystone "$OS_AUTH_URL"; }
 
 start_glance() {
-    configure glance glance-api.conf every-service.conf
+    configure glance glance-api.conf every-service.conf "${GLANCE_TEMPLATES[@]}"
     if [ -e "$STATE/done/glance-rbd" ]; then
         sed -i '/^enabled_backends/s/$/,ceph:rbd/' "$ETC/glance-api.conf"
         render glance glance-rbd.conf >>"$ETC/glance-api.conf"

@@ -3,6 +3,7 @@
 # These functions replace those of the same names. Nova and Kilonova use the same ports, so the catalog stays as it is.
 
 PACKAGES+=(ovmf genisoimage)
+GLANCE_TEMPLATES=(takeover/glance.conf)
 NEUTRON_TEMPLATES=(takeover/neutron.conf)
 
 install_variant() {
