@@ -117,10 +117,18 @@ provider_traits, provider_aggregates, aggregates = map(
 NAMED: Final = {"class": classes, "trait": traits, "type": consumer_types}
 
 importable = sa.and_(
-    allocations.c.resource_provider_id.in_(sa.select(providers.c.id).correlate(None)),
-    allocations.c.resource_class_id.in_(sa.select(classes.c.id).correlate(None)),
+    *(
+        sa.select(table.c.id).where(table.c.id == column).correlate(allocations).scalar_subquery().is_not(None)
+        for table, column in (
+            (providers, allocations.c.resource_provider_id),
+            (classes, allocations.c.resource_class_id),
+        )
+    )
 )
-"""The condition for allocations whose provider and class exist."""
+"""The condition for allocations whose provider and class exist.
+
+With IN or EXISTS, MariaDB starts from the providers, and reads all allocations for each page of consumers.
+"""
 
 _PROVIDERS = sa.select(providers).order_by(providers.c.id)
 _IDS: Final[sa.BindParameter[Any]] = sa.bindparam("ids", expanding=True)
