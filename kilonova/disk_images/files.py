@@ -1,4 +1,4 @@
-"""Helpers to write large files atomically and sparsely. All functions raise OSError."""
+"""Helpers to write large files atomically and sparsely, and to list them. All functions raise OSError."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import os
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -73,6 +74,18 @@ def _is_still_named(descriptor: int, path: Path) -> bool:
     with suppress(FileNotFoundError):
         return os.path.samestat(os.fstat(descriptor), path.stat())
     return False
+
+
+def list_matching(directory: Path, pattern: str = "*") -> list[Path]:
+    """List a directory's entries whose names match a glob pattern, sorted. A missing directory has none.
+
+    `Path.glob` hides that a directory is unreadable, and on Python 3.11 fails if another thread deletes it.
+    """
+    try:
+        with os.scandir(directory) as entries:
+            return sorted(directory / entry.name for entry in entries if fnmatchcase(entry.name, pattern))
+    except (FileNotFoundError, NotADirectoryError):
+        return []
 
 
 def read_chunks(path: Path) -> Iterator[bytes]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -58,10 +59,15 @@ class Hosts:
         rootless.run(["ip", "link", "add", BRIDGE, "up", "type", "bridge"])
 
     def driver(self, patience: int = 120) -> LibvirtDriver:
-        """A new driver for all of them."""
-        return LibvirtDriver(
+        """A new driver for all of them. It has cleaned the image caches, and does not do so again."""
+        earlier = set(threading.enumerate())
+        driver = LibvirtDriver(
             replace(host, connection=Connection(host.connection.uri, patience)) for host in self._hosts
         )
+        for thread in set(threading.enumerate()) - earlier:
+            if thread.name.startswith("image-cache-"):
+                thread.join()
+        return driver
 
     def clear(self, driver: LibvirtDriver) -> list[object]:
         """Remove all guests. Returns what the hosts had: guests, taps, sockets and directories."""
@@ -95,7 +101,9 @@ class Hosts:
         return Hypervisor(
             name=name,
             connection=Connection(daemon.uri),
-            settings=LibvirtSettings(virt_type="qemu", serial_enabled=True, swtpm_enabled=True),
+            settings=LibvirtSettings(
+                virt_type="qemu", serial_enabled=True, swtpm_enabled=True, image_cache_interval=-1
+            ),
             sources=self.images,
             instances_path=home / "instances",
             socket_dir=daemon.socket_dir,

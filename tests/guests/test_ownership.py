@@ -115,7 +115,7 @@ def test_the_cache_deletes_no_file_of_nova_and_those_of_earlier_releases_are_our
     image_cache_records.add_legacy_files(host)
     later = old_file(host, ids.new_uuid())
     image_cache_records.add_legacy_files(host)
-    image_cache.run_cleanup_loop(with_settings(host, image_cache_interval=-1), threading.Event())
+    image_cache.run_cleanup_loop(host, threading.Event())
     image_cache.remove_unused(host)
     assert [path for path in (*novas, *earlier, later) if path.exists()] == [*novas, later]
 
@@ -143,7 +143,7 @@ def test_report_only_mode_deletes_no_image_file_or_tap(hosts, host, caplog):
         path.touch()
     interfaces.plug(host, spec, spec.vifs[0])
     for report_only in (True, False):
-        cleaner = with_settings(host, report_only=report_only, image_cache_interval=-1)
+        cleaner = with_settings(host, report_only=report_only)
         orphans.sweep(cleaner)
         image_cache.run_cleanup_loop(cleaner, threading.Event())
         image_cache.remove_unused(cleaner)

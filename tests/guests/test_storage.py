@@ -70,9 +70,7 @@ def test_an_image_is_loaded_once_and_kept_while_a_disk_needs_it(
 
     for name in (f"{image_cache.get_name(used.id)}.part", f"{image_cache.get_name(recent.id)}.lock"):
         (host.instances_path / "_base" / name).touch()
-    image_cache.run_cleanup_loop(
-        replace(host, settings=replace(host.settings, image_cache_interval=-1)), threading.Event()
-    )
+    image_cache.run_cleanup_loop(host, threading.Event())
     assert not list(host.instances_path.glob("_base/*.*"))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 
 from kilonova.core import ids
+from kilonova.disk_images import files
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import interfaces
@@ -16,7 +17,7 @@ LOG = logging.getLogger(__name__)
 def sweep(host: Hypervisor) -> None:
     """Delete half-written files, and unused tap devices without a domain. No other driver call may be running."""
     for directory in (*map(host.get_directory, list_servers_with_files(host)), *host.list_inactive_versions()):
-        for path in list(directory.path.glob(f"*{guest_files.PARTIAL}")) if directory.owner == host.name else ():
+        for path in files.list_matching(directory.path, f"*{files.PARTIAL}") if directory.owner == host.name else ():
             if host.may_clean(f"The half-written file {path}"):
                 guest_files.delete(path)
     taps, in_use = interfaces.list_taps(host), interfaces.list_links_with_carrier(host)

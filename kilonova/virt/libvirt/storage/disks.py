@@ -113,7 +113,7 @@ def delete_rescue(host: Hypervisor, directory: GuestDirectory) -> None:
 def has_rescue(host: Hypervisor, directory: GuestDirectory) -> bool:
     """Return whether anything remains of what `prepare_rescue` has created."""
     backend = disk_backends.open_backend(host, directory)
-    return any(directory.path.glob(RESCUE_FILES)) or any(
+    return bool(files.list_matching(directory.path, RESCUE_FILES)) or any(
         backend.exists(name + _RESCUE) for name in (ROOT_DISK, _CONFIG)
     )
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from kilonova.disk_images.files import create_atomically
+from kilonova.disk_images.files import create_atomically, list_matching
 from kilonova.virt.driver import Keep
 
 IMAGE_CACHE: Final = "_base"
@@ -100,7 +100,7 @@ class GuestDirectory:
 
         It is never probed, because a guest can write any header into a raw disk.
         """
-        return self._read(_BACKEND) or (QCOW2 if any(self.path.glob("disk*")) else None)
+        return self._read(_BACKEND) or (QCOW2 if list_matching(self.path, "disk*") else None)
 
     @property
     def pool(self) -> str | None:
@@ -110,7 +110,8 @@ class GuestDirectory:
     @property
     def data_files(self) -> tuple[str, ...]:
         """The names of the files to transfer when the guest migrates."""
-        return tuple(sorted(path.name for name in _DATA for path in self.path.glob(name) if path.suffix != PARTIAL))
+        paths = (path for pattern in _DATA for path in list_matching(self.path, pattern))
+        return tuple(sorted(path.name for path in paths if path.suffix != PARTIAL))
 
     def get_migration_state_path(self, host: str) -> Path:
         """Return the path of a host's state file for the guest's latest live migration."""
@@ -175,7 +176,7 @@ class GuestDirectory:
 
     def list_files(self) -> set[Path]:
         """Return the paths in the directory, except the owner file."""
-        return set(self.path.glob("*")) - {self.path / _OWNER}
+        return set(list_matching(self.path)) - {self.path / _OWNER}
 
     def delete(self, keep: Keep = "nothing") -> None:
         """Delete the directory or, if `keep` names disks to preserve, only the other files."""
@@ -195,7 +196,7 @@ class GuestDirectory:
     def delete_files(self, *patterns: str) -> None:
         """Delete the files that match any of the glob patterns."""
         for pattern in patterns:
-            for path in list(self.path.glob(pattern)):
+            for path in list_matching(self.path, pattern):
                 delete(path)
 
     def _read(self, name: str) -> str | None:

@@ -127,10 +127,10 @@ def run_cleanup_loop(host: Hypervisor, closed: threading.Event) -> None:
 
 def _delete_partial_files(host: Hypervisor, name: str) -> None:
     path = get_path(host, name)
-    if path.exists() and not any(path.parent.glob(f"{name}.*")):
+    if path.exists() and not files.list_matching(path.parent, f"{name}.*"):
         return
     with files.locked(path):  # waits for a download under way
-        for leftover in list(path.parent.glob(f"{name}.*")):
+        for leftover in files.list_matching(path.parent, f"{name}.*"):
             if leftover.suffix == files.PARTIAL and host.may_clean(f"The interrupted download {leftover.name}"):
                 leftover.unlink(missing_ok=True)
         if not (path.exists() or host.settings.report_only):
@@ -138,10 +138,13 @@ def _delete_partial_files(host: Hypervisor, name: str) -> None:
 
 
 def remove_unused(host: Hypervisor) -> None:
-    """Delete the images that no disk has used for the configured time. Deletes none if a disk cannot be read."""
+    """Delete the images that no disk has used for the configured time.
+
+    Raises OSError, and deletes none, if a disk or a directory under `instances_path` cannot be read.
+    """
     if not (host.settings.remove_unused_base_images and (cached := _list_files(host))):
         return
-    used = {get_backing_name(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
+    used = {get_backing_name(disk) for disk in _list_disks(host) if _is_qcow2_disk(disk)}
     age = max(0 if _is_space_low(host) else host.settings.remove_unused_original_minimum_age_seconds, _MIN_AGE)
     for name in cached:
         path = get_path(host, name)
@@ -153,6 +156,13 @@ def remove_unused(host: Hypervisor) -> None:
                 path.unlink()
                 image_cache_records.remove(host, name)
                 LOG.info("The unused image %s was removed from the cache of %s", name, host.name)
+
+
+def _list_disks(host: Hypervisor) -> list[Path]:
+    """List the disks of all guests. A directory that vanishes raises OSError, because a resize may have renamed it."""
+    with os.scandir(host.instances_path) as entries:
+        directories = [Path(entry) for entry in entries if entry.is_dir() and entry.name != "lost+found"]
+    return [path for directory in directories for path in directory.iterdir() if path.name.startswith("disk")]
 
 
 def _is_qcow2_disk(path: Path) -> bool:

@@ -10,6 +10,7 @@ import re
 from pathlib import Path
 from typing import Final
 
+from kilonova.disk_images import files
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage.guest_files import CACHE_RECORDS, IMAGE_CACHE
 
@@ -36,7 +37,7 @@ def remove(host: Hypervisor, name: str) -> None:
 
 def list_names(host: Hypervisor) -> list[str]:
     """Return the names of the image cache files recorded as created by Kilonova. Some may not exist."""
-    return sorted(path.name for path in _get_records_dir(host).glob("*"))
+    return [path.name for path in files.list_matching(_get_records_dir(host))]
 
 
 def add_legacy_files(host: Hypervisor) -> None:
@@ -46,7 +47,7 @@ def add_legacy_files(host: Hypervisor) -> None:
     """
     done = host.instances_path / CACHE_RECORDS / "hosts" / host.name
     if not done.exists():
-        for path in host.instances_path.glob(f"{IMAGE_CACHE}/*"):
+        for path in files.list_matching(host.instances_path / IMAGE_CACHE):
             if _IMAGE_ID.fullmatch(name := path.name.partition(".")[0]):
                 add(host, name)
         _write(done, "")

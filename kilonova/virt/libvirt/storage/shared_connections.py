@@ -64,14 +64,18 @@ class ConnectionReference:
         succeeds.
         """
         with files.locked(self.marker.parent):
-            last = list(self.marker.parent.glob("*.*")) == [self.marker]
+            last = files.list_matching(self.marker.parent, "*.*") == [self.marker]
             yield last
             guest_files.delete(self.marker.parent if last else self.marker)
 
 
 def list_references(host: Hypervisor, server: str, device: str) -> list[ConnectionReference]:
     """List a guest's references to shared storage connections. device: a glob pattern for volume or share ids."""
-    return [ConnectionReference(marker) for marker in _get_directory(host).glob(f"*/{server}.{device}")]
+    return [
+        ConnectionReference(marker)
+        for connection in files.list_matching(_get_directory(host))
+        for marker in files.list_matching(connection, f"{server}.{device}")
+    ]
 
 
 def get_mount_point(host: Hypervisor, export: str) -> Path:
