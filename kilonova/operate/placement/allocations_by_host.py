@@ -79,9 +79,10 @@ _AMOUNTS = (
         _root.c.name.label("root"),
         resource_classes.c.name.label("resource_class"),
     )
-    .join(resource_providers, resource_providers.c.id == allocations.c.provider_id)
+    # Outer joins fix the order: with outdated statistics, MariaDB would read all allocations for each page.
+    .outerjoin(resource_providers, resource_providers.c.id == allocations.c.provider_id)
     .outerjoin(_root, _root.c.id == resource_providers.c.root_id)
-    .join(resource_classes, resource_classes.c.id == allocations.c.class_id)
+    .outerjoin(resource_classes, resource_classes.c.id == allocations.c.class_id)
     .where(allocations.c.consumer_id.in_(sa.bindparam("ids", expanding=True)))
 )
 _SHARING_PROVIDERS = (

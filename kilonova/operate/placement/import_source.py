@@ -132,20 +132,22 @@ With IN or EXISTS, MariaDB starts from the providers, and reads all allocations 
 
 _PROVIDERS = sa.select(providers).order_by(providers.c.id)
 _IDS: Final[sa.BindParameter[Any]] = sa.bindparam("ids", expanding=True)
+# The joins are outer ones to fix their order. With outdated statistics, as in a restored dump, MariaDB starts an inner
+# join from the table of names, and reads the whole other table for each page.
 _INVENTORIES = (
     sa.select(inventories, classes.c.name)
-    .join(classes, classes.c.id == inventories.c.resource_class_id)
+    .outerjoin(classes, classes.c.id == inventories.c.resource_class_id)
     .where(inventories.c.resource_provider_id.in_(_IDS))
 )
 _TRAITS = (
     sa.select(provider_traits.c.resource_provider_id, traits.c.name)
-    .join(traits, traits.c.id == provider_traits.c.trait_id)
+    .outerjoin(traits, traits.c.id == provider_traits.c.trait_id)
     .where(provider_traits.c.resource_provider_id.in_(_IDS))
 )
 _AGGREGATES = (
     sa.select(provider_aggregates.c.resource_provider_id, aggregates.c.uuid)
-    .join(aggregates, aggregates.c.id == provider_aggregates.c.aggregate_id)
-    .where(provider_aggregates.c.resource_provider_id.in_(_IDS), aggregates.c.uuid.is_not(None))
+    .outerjoin(aggregates, aggregates.c.id == provider_aggregates.c.aggregate_id)
+    .where(provider_aggregates.c.resource_provider_id.in_(_IDS))
 )
 _CONSUMERS = (
     sa.select(
@@ -181,7 +183,7 @@ _UNRECORDED_CONSUMERS = (
 )
 _ALLOCATIONS = (
     sa.select(allocations, classes.c.name)
-    .join(classes, classes.c.id == allocations.c.resource_class_id)
+    .outerjoin(classes, classes.c.id == allocations.c.resource_class_id)
     .where(allocations.c.consumer_id.in_(_IDS))
     .order_by(allocations.c.id)
 )
@@ -227,18 +229,18 @@ def read_providers(source: ImportSource) -> list[Provider]:
 
 def read_inventories(source: ImportSource, ids: Sequence[int]) -> list[tuple[int, str, Any, Timestamps]]:
     """Read the inventories of the given providers as (provider id, resource class, row, timestamps)."""
-    rows = source.all(_INVENTORIES, ids=ids)
+    rows = _read_named(source, _INVENTORIES, ids)
     return [(row.resource_provider_id, row.name, row, _get_timestamps(row)) for row in rows]
 
 
 def read_traits(source: ImportSource, ids: Sequence[int]) -> set[tuple[int, str]]:
     """Read the traits of providers as (provider id, trait)."""
-    return {(row[0], row[1]) for row in source.all(_TRAITS, ids=ids)}
+    return {(row[0], row[1]) for row in _read_named(source, _TRAITS, ids)}
 
 
 def read_aggregates(source: ImportSource, ids: Sequence[int]) -> set[tuple[int, str]]:
     """Read the aggregates of providers as (provider id, aggregate)."""
-    return {(row[0], row[1]) for row in source.all(_AGGREGATES, ids=ids)}
+    return {(row[0], row[1]) for row in _read_named(source, _AGGREGATES, ids)}
 
 
 def iter_consumer_pages(source: ImportSource, default_owner: tuple[str, str]) -> Iterator[list[Consumer]]:
@@ -272,13 +274,18 @@ def iter_consumer_pages(source: ImportSource, default_owner: tuple[str, str]) ->
 
 def read_allocations(source: ImportSource, consumers_: Sequence[str]) -> list[tuple[str, int, str, int, Timestamps]]:
     """Read the allocations of consumers as (consumer, provider id, resource class, amount, timestamps)."""
-    rows = source.all(_ALLOCATIONS, ids=consumers_)
+    rows = _read_named(source, _ALLOCATIONS, consumers_)
     return [(row.consumer_id, row.resource_provider_id, row.name, row.used, _get_timestamps(row)) for row in rows]
 
 
 def filter_with_allocations(source: ImportSource, consumers_: Sequence[str]) -> set[str]:
     """Return the subset of the given consumer UUIDs that have allocations in the source."""
     return {row[0] for row in source.all(_WITH_ALLOCATIONS, ids=consumers_)}
+
+
+def _read_named(source: ImportSource, statement: sa.Executable, ids: Sequence[int | str]) -> list[Any]:
+    """Read a page of rows whose last column is a joined name, without the rows that have none."""
+    return [row for row in source.all(statement, ids=ids) if row[-1] is not None]
 
 
 def _get_timestamps(row: Any) -> Timestamps:

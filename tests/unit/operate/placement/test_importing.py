@@ -219,11 +219,14 @@ def test_rows_that_refer_to_nothing_are_left_out_and_said(store: Store, there: S
     consumer = there.claim({host: {"VCPU": 1}, 999: {"VCPU": 1}})
     there.allocate(consumer, host, "VCPU", 2)  # its tables allow one key twice: one row of the sum
     there.claim({})
+    there.insert("allocations", resource_provider_id=host, consumer_id=consumer, resource_class_id=999, used=1)
+    there.insert("resource_provider_traits", resource_provider_id=host, trait_id=999)
+    there.insert("resource_provider_aggregates", resource_provider_id=host, aggregate_id=999)
     old = there.claim({host: {"MEMORY_MB": 8}}, record=False)
     outcome = run_import(store, there)
     assert outcome.equal
     assert [note.split(" ", 1) for note in outcome.notes] == [
-        ["1", "allocations of missing providers or resource classes are skipped"],
+        ["2", "allocations of missing providers or resource classes are skipped"],
         ["1", "consumers without allocations are skipped"],
         ["1", "consumers without a record are imported as incomplete consumers"],
     ]
