@@ -21,6 +21,7 @@ NOVA_CONF = """
 [DEFAULT]
 transport_url = rabbit://nova:{secret}@{production}/
 instance_name_template = vm-%08x
+shelved_offload_time = -1
 compute_driver = libvirt.LibvirtDriver
 [api_database]
 connection = mysql+pymysql://nova:{secret}@{production}/nova_api
@@ -201,9 +202,10 @@ def test_options_of_nova_apply_unless_the_user_overrides_them(nova, twin):
 
 
 def test_guests_ports_and_volumes_agree_with_the_servers_and_nothing_is_repaired(twin):
-    """Nova's fake driver leaves soft-deleted servers running, and its second cell keeps shelved ones."""
+    """Nova's fake driver leaves soft-deleted servers running. `shelved_offload_time` keeps the shelved ones."""
     findings = [line for line in twin.kilonova("reconcile", "--pending").splitlines() if "report-only" in line]
-    expected = [row["id"] for name in ("soft_deleted", "shelved") for row in find(twin, name)]
+    expected = [row["id"] for row in find(twin, "soft_deleted")]
+    assert find(twin, "shelved")
     assert [[server in line for line in findings].count(True) for server in expected] == [1] * len(findings) != []
     for name in ("ports", "volumes", "group_hosts", "mappings", "quota_usage"):
         assert "nothing" in twin.kilonova("reconcile", name, "--dry-run").lower()
@@ -326,3 +328,17 @@ def test_a_backup_of_the_twin_starts_elsewhere_without_nova(nova, twin, tmp_path
         (server,) = (row["id"] for row in find(restored, "active") if row["OS-EXT-AZ:availability_zone"] == "east")
         restored.act(server, {"os-stop": None}, "SHUTOFF")
     assert describe(twin) == expected
+
+
+@pytest.mark.full
+def test_twenty_damaged_servers_are_named_and_the_others_counted(tmp_path):
+    nova = EditedNova(tmp_path)
+    damaged = nova.find_servers("nova", "plain%")[:23]
+    for server in damaged:
+        nova.sql("nova", "UPDATE instance_extra SET flavor = '{' WHERE instance_uuid = ?", server)
+    (conf := tmp_path / "nova.conf").touch()
+    with closing(TwinCloud(tmp_path / "state")) as twin:
+        banner = twin.start(*nova.list_options(conf))
+        assert not twin.list_servers().keys() & set(damaged)
+    assert sum(server in banner for server in damaged) == 20
+    assert "Not copied: 3 more" in banner
