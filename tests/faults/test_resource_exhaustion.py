@@ -69,6 +69,7 @@ def little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         yield
 
 
+@pytest.mark.full
 def test_a_cloud_outlives_a_lack_of_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with cloud(tmp_path / "state") as here:
         asks = build_usual_requests(here)

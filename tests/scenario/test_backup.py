@@ -60,7 +60,7 @@ def settled(demo: ComputeClient) -> list[str]:
     return servers
 
 
-@pytest.mark.integration
+@pytest.mark.full
 @pytest.mark.parametrize("which", [0, 1])
 def test_a_backup_of_a_busy_cloud_is_a_cloud_without_contradictions(
     backups: list[Path], which: int, tmp_path: Path

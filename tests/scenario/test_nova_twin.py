@@ -317,7 +317,7 @@ def test_production_is_contacted_only_with_use_cell_mappings(nova, twin, product
     assert production.connections > 0
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_a_backup_of_the_twin_starts_elsewhere_without_nova(nova, twin, tmp_path):
     twin.kilonova("backup", tmp_path / "backup")
     expected = describe(twin)

@@ -274,7 +274,7 @@ def _has_room(facts: ProviderRecord, wanted: dict[int, int]) -> bool:
     return True
 
 
-@pytest.mark.integration
+@pytest.mark.full
 @pytest.mark.parametrize("reused", [False, True], ids=["new ids", "ids that come again"])
 def test_responses_match_the_brute_force_search_after_any_changes(reused: bool, tmp_path: Path) -> None:
     template = tmp_path / "template.db"

@@ -108,6 +108,7 @@ def read_by_others(database: Database, statements: list[Any]) -> Iterator[Callab
     assert wrong == []
 
 
+@pytest.mark.full
 def test_a_second_start_disturbs_nobody_who_reads(new: Callable[[str], Database]) -> None:
     for name, start in STARTS.items():
         database = new(name)

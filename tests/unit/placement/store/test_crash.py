@@ -261,6 +261,7 @@ def _count_rows(picture: dict[str, list[tuple[Any, ...]]]) -> dict[str, int]:
     return {name: len(rows) for name, rows in picture.items() if name != "project_usages"}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", WRITES)
 def test_a_write_that_dies_at_its_commit_leaves_nothing_or_all_and_every_snapshot_agrees(
     store: Store, name: str
