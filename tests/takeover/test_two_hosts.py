@@ -12,7 +12,7 @@ from tests.openstack import ceph
 from tests.openstack.access import ETC, HOSTS, control, wait_long
 from tests.openstack.project import new_project
 from tests.takeover import guests, two_hosts
-from tests.takeover.deployment import Kilonova, checksum_databases, run
+from tests.takeover.deployment import Kilonova, checksum_databases
 
 OPERATIONS = ("migrate_live", "snapshot", "hard_reboot", "resize")
 """The first two meet the domain as the other service has defined it."""
@@ -95,7 +95,7 @@ def test_guests_with_files_a_volume_and_uefi_while_placement_stays(project):
     assert checksum_nova("nova") == original
     two_hosts.assert_nova_compute_is_locked_out("host2")
     kilonova.start_agent("host2")
-    run("import", "finish", "--config-file", kilonova.file)
+    two_hosts.finish(kilonova)
 
     give_back(kilonova, project, running, "second")
     idle.operate("resume")

@@ -2,9 +2,10 @@
 
 import json
 import time
+from uuid import uuid4
 
 from tests.openstack.access import ETC, HOSTS, control, wait_long
-from tests.takeover.deployment import NOVA_PORTS, SPARE_PORTS, run
+from tests.takeover.deployment import NOVA_PORTS, SPARE_PORTS, run, sql
 
 NOVA_APIS = ("nova-api", "nova-metadata")
 NOVA_WORKERS = ("nova-conductor", "nova-scheduler", "nova-compute1", "nova-compute2")
@@ -61,6 +62,19 @@ def start_nova(admin, name, *, placement):
     before = read_heartbeats()
     wait_long(lambda: not before.items() & read_heartbeats().items(), explain=lambda: control("status"))
     return responds
+
+
+def finish(kilonova):
+    """End the takeover. Only then do the conductor's reconcilers delete an expired console token."""
+    table = f"{kilonova.name}_cell1.console_auth_tokens"
+    columns = "token_hash, console_type, host, port, instance_uuid, expires, created_at"
+    sql(f"INSERT INTO {table} ({columns}) VALUES ('expired', 'novnc', 'host1', 5900, '{uuid4()}', 1, now())")
+    find = f"SELECT id FROM {table} WHERE token_hash = 'expired'"
+    assert "report-only mode" in run("reconcile", "console_tokens")
+    assert sql(find)
+    run("import", "finish", "--config-file", kilonova.file)
+    run("reconcile", "console_tokens")
+    assert not sql(find)
 
 
 def go_back(kilonova, admin, name):
