@@ -62,7 +62,12 @@ class Hosts:
         """A new driver for all of them. It has cleaned the image caches, and does not do so again."""
         earlier = set(threading.enumerate())
         driver = LibvirtDriver(
-            replace(host, connection=Connection(host.connection.uri, patience)) for host in self._hosts
+            replace(
+                host,
+                connection=Connection(host.connection.uri, patience),
+                settings=replace(host.settings, image_cache_interval=-1),
+            )
+            for host in self._hosts
         )
         for thread in set(threading.enumerate()) - earlier:
             if thread.name.startswith("image-cache-"):
@@ -101,9 +106,7 @@ class Hosts:
         return Hypervisor(
             name=name,
             connection=Connection(daemon.uri),
-            settings=LibvirtSettings(
-                virt_type="qemu", serial_enabled=True, swtpm_enabled=True, image_cache_interval=-1
-            ),
+            settings=LibvirtSettings(virt_type="qemu", serial_enabled=True, swtpm_enabled=True),
             sources=self.images,
             instances_path=home / "instances",
             socket_dir=daemon.socket_dir,
