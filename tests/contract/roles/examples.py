@@ -190,7 +190,7 @@ class ExampleRunner:
         if thing.ready:
             where, key, status = thing.ready
             shown = self._fill(examples, where, client).format(found)
-            wait_until(lambda: _inside(client.get(shown, service=""), key) == status)
+            wait_until(lambda: _has_value(client.get(shown, service=""), key, status))
         return found
 
 
@@ -199,6 +199,13 @@ def _at(answer: Response, key: str) -> str:
     if key.startswith("="):
         return key[1:]
     return answer.headers[key[1:]] if key.startswith("@") else str(_inside(answer.body, key))
+
+
+def _has_value(document: Any, key: str, value: str) -> bool:
+    try:
+        return _inside(document, key) == value
+    except IndexError:  # the list is still empty
+        return False
 
 
 def _inside(document: Any, key: str) -> Any:

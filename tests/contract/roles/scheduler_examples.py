@@ -15,13 +15,22 @@ THINGS = {
         headers={"OpenStack_API_Version": "compute 2.96"},
         ready=compute_examples.ACTIVE,
     ),
+    "decided server": ResourceRecipe(  # the scheduler stores a decision in the background
+        "/servers/<server>",
+        None,
+        "server.id",
+        by="admin",
+        method="GET",
+        service="/compute/v2.1",
+        ready=("/scheduler/decisions?server={}", "decisions.0.outcome", "placed"),
+    ),
     "image": compute_examples.THINGS["image"],
 }
 EXAMPLES = Examples(
     "/scheduler",
     THINGS,
     {
-        "/decisions/{reference}": "/decisions/<server>",
+        "/decisions/{reference}": "/decisions/<decided server>",
         "/reconcilers/{name}": "/reconcilers/shares",
         "/hosts/{host}": "/hosts/sim-0001",
         "/servers/{id}": "/servers/<server>",
