@@ -1,13 +1,13 @@
 """Validation rules for flavor extra specs: one rule per key or family of keys.
 
 Applied from microversion 2.86 on. A key without a rule is rejected if it is in a known namespace, and accepted
-otherwise.
+otherwise. Kilonova's own keys are validated in every microversion, and in the metadata of servers too.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final
@@ -157,6 +157,16 @@ SPEC_RULES: Final[tuple[SpecRule, ...]] = (
     *_build_quota_rules(),
 )
 
+HA: Final = "kilonova:ha"
+HA_PRIORITY: Final = "kilonova:ha_priority"
+OWN_RULES: Final[Mapping[str, Validator]] = {
+    HA: one_of("off", "restart", "rebuild"),
+    HA_PRIORITY: integer(0, 100),
+}
+"""Kilonova's own keys, which a server's metadata can override."""
+_SEPARATORS: Final = re.compile(r"\W")
+_OWN_PREFIXES: Final = tuple(f"{_SEPARATORS.sub('_', key)}_" for key in OWN_RULES)
+
 _NAMESPACES = re.compile(
     r"accel|aggregate_instance_extra_specs|capabilities|hw|hw_rng|hw_video|os|pci_passthrough|quota|vmware|"
     rf"resources{_SUFFIX}|trait{_SUFFIX}"
@@ -211,3 +221,18 @@ def validate(specs: Mapping[str, Any]) -> None:
                 raise ExtraSpecInvalid(why=f"extra spec '{key}' has the value {value!r}: {why}.")
         elif ":" in key and _NAMESPACES.fullmatch(key.partition(":")[0]):
             raise ExtraSpecInvalid(why=f"extra spec '{key}' does not appear to be a valid extra spec.")
+
+
+def validate_own(values: Mapping[str, Any]) -> None:
+    """Raise ExtraSpecInvalid if extra specs or metadata have one of Kilonova's keys misspelled, or invalid."""
+    for key, value in values.items():
+        if key in OWN_RULES and (why := OWN_RULES[key](str(value))):
+            raise ExtraSpecInvalid(why=f"'{key}' has the value {value!r}: {why}.")
+        if key not in OWN_RULES and ":" in key and f"{_SEPARATORS.sub('_', key.lower())}_".startswith(_OWN_PREFIXES):
+            raise ExtraSpecInvalid(why=f"'{key}' is unknown: the keys are {', '.join(OWN_RULES)}.")
+
+
+def find_own_value(key: str, sources: Iterable[Mapping[str, Any]]) -> str | None:
+    """Return the first valid value of one of Kilonova's keys. Earlier releases stored them without validation."""
+    values = (str(source[key]) for source in sources if key in source)
+    return next((value for value in values if OWN_RULES[key](value) is None), None)

@@ -96,7 +96,7 @@ def _list_drained_servers(connection: Connection, host: str) -> dict[str, str]:
     drained: dict[str, str] = {}
     for batch in move_batches.list_for_host(connection, host):
         for member in batch.servers:
-            if not KINDS[batch.kind].inwards and member.status in ("moving", "moved"):
+            if batch.kind != "restore" and member.status in ("moving", "moved"):
                 drained[member.server] = member.name
             elif batch.kind == "restore" and member.status in ("moved", "gone"):
                 drained.pop(member.server, None)

@@ -89,6 +89,10 @@ class ComputeSettings:
     running_deleted_instance_timeout: int = option("DEFAULT.running_deleted_instance_timeout")
     resume_guests_state_on_host_boot: bool = option("DEFAULT.resume_guests_state_on_host_boot")
     host: str = option("DEFAULT.host", default="")
+    default_recovery: str = option("ha.default_recovery")
+    recovery_retry_interval: float = option("ha.retry_interval")
+    max_evacuations_per_host: int = option("ha.max_evacuations_per_host")
+    max_evacuations: int = option("ha.max_evacuations")
     report_only: bool = option("reconcilers.report_only")
     max_affected_servers: int = option("reconcilers.max_affected_servers")
 

@@ -33,8 +33,11 @@ def find_flavor(req: ComputeRequest) -> FlavorSpec:
 
     Validation comes first, so that invalid extra specs are reported even if the flavor does not exist.
     """
-    if req.op.method in ("POST", "PUT") and req.flag("validated"):
-        extra_spec_rules.validate(req.body["extra_specs"] if req.op.method == "POST" else req.body)
+    if req.op.method in ("POST", "PUT"):
+        specs = req.body["extra_specs"] if req.op.method == "POST" else req.body
+        extra_spec_rules.validate_own(specs)
+        if req.flag("validated"):
+            extra_spec_rules.validate(specs)
     return flavors.find(req.api, req.ctx, req.path["flavor_id"])
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from kilonova.cells.cell_databases import API
-from kilonova.compute import accelerators, crash_safe_call, images, quotas
+from kilonova.compute import accelerators, crash_safe_call, extra_spec_rules, images, quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.flavors import get_for_boot as flavor_for_boot
@@ -234,6 +234,7 @@ def check_limits(
     """Check the quotas of metadata and injected files. Raises MetadataOverQuota and FilesOverQuota."""
     if not metadata and not personality:
         return
+    extra_spec_rules.validate_own(metadata)
     limits = quotas.get_caller_limits(api, ctx)
     if 0 <= limits["metadata_items"] < len(metadata):
         raise MetadataOverQuota(limit=limits["metadata_items"])

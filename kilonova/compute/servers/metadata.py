@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.compute import quotas
+from kilonova.compute import extra_spec_rules, quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.create import MetadataOverQuota
@@ -31,8 +31,9 @@ def change_metadata(
 ) -> dict[str, str]:
     """Replace or merge metadata, or remove a key. Returns all metadata.
 
-    Raises MetadataOverQuota, MetadataItemNotFound.
+    Raises MetadataOverQuota, MetadataItemNotFound and ExtraSpecInvalid.
     """
+    extra_spec_rules.validate_own(add or {})
     for _ in range(_MAX_ATTEMPTS):
         server, cell = require_cell(found)
         actions.check(api, actions.ROWS["metadata"], server, ctx)

@@ -6,6 +6,7 @@ from kilonova.db.api_schema.aggregates import aggregate_hosts, aggregate_metadat
 from kilonova.db.api_schema.api_transport_url import region
 from kilonova.db.api_schema.decisions import scheduler_decision_servers, scheduler_decisions
 from kilonova.db.api_schema.flavors import flavor_extra_specs, flavor_projects, flavors
+from kilonova.db.api_schema.ha_modes import ha_modes
 from kilonova.db.api_schema.keypairs import key_pairs
 from kilonova.db.api_schema.mappings import cell_mappings, host_mappings, instance_mappings
 from kilonova.db.api_schema.metadata import metadata
@@ -32,6 +33,7 @@ __all__ = [
     "flavor_extra_specs",
     "flavor_projects",
     "flavors",
+    "ha_modes",
     "host_mappings",
     "instance_group_host",
     "instance_group_member",

@@ -6,6 +6,7 @@ from kilonova.db.cell_schema import server_indexes as server_indexes  # adds the
 from kilonova.db.cell_schema.actions import instance_actions, instance_actions_events, instance_faults
 from kilonova.db.cell_schema.archive import archived_rows
 from kilonova.db.cell_schema.devices import block_device_mapping, console_auth_tokens
+from kilonova.db.cell_schema.host_recoveries import host_recoveries
 from kilonova.db.cell_schema.hosts import agents, compute_nodes, services
 from kilonova.db.cell_schema.metadata import metadata
 from kilonova.db.cell_schema.migrations import migrations
@@ -25,6 +26,7 @@ __all__ = [
     "compute_nodes",
     "conductors",
     "console_auth_tokens",
+    "host_recoveries",
     "instance_actions",
     "instance_actions_events",
     "instance_addresses",

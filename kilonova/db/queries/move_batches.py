@@ -14,17 +14,20 @@ from kilonova.sql.connection import Connection
 
 UNFINISHED: Final = ("running", "paused", "cancelling")
 """The statuses of a batch whose workflow has not ended. A batch ends as done, cancelled or failed."""
+RECOVERY: Final = "recovery"
+"""The kind of batch that evacuates a fenced host."""
 
 
 class Member(msgspec.Struct, frozen=True):
     """One server in a batch migration off a host, such as a drain.
 
     status: "gone" if the server was deleted or moved outside the batch.
-    way: live or cold migration.
+    way: live or cold migration, or evacuation.
     destination: the target host, once known.
     reason: why the server is waiting or was not moved.
     busy_since: when the batch began to wait for another action on the server to finish.
     cross_cell: the server may move to another cell.
+    priority, stopped, attempts: in a recovery, its priority, whether it stays off, and the evacuations started so far.
     """
 
     server: str
@@ -36,12 +39,15 @@ class Member(msgspec.Struct, frozen=True):
     reason: str | None = None
     busy_since: datetime | None = None
     cross_cell: bool = False
+    priority: int | None = None
+    stopped: bool = False
+    attempts: int = 0
 
 
 class Batch(msgspec.Struct, frozen=True):
     """An operation that migrates the servers of one host, such as a drain.
 
-    kind: a key of `compute.move_batches.KINDS`.
+    kind: RECOVERY, or a key of `compute.move_batches.KINDS`.
     parallel: the maximum number of concurrent migrations.
     """
 

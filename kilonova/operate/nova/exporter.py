@@ -47,6 +47,8 @@ _NOT_EXPORTED: Final = {
     "console_auth_tokens": "console URLs expire within minutes; users request new ones",
     "volume_usages": "the totals of `volume.usage` notifications start again from the guests' counters",
     "move_batches": "Nova has no drains",
+    "host_recoveries": "Nova does not recover hosts",
+    "ha_modes": "Nova does not recover hosts",
     "scheduler_decisions": "Nova does not keep its decisions",
 }
 

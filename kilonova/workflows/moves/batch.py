@@ -22,38 +22,38 @@ from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, ids, states
-from kilonova.core.context import Context, from_message
-from kilonova.core.errors import Conflict, Invalid, Unavailable
-from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.context import Context
+from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import migrations, move_batches, servers
-from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.move_batches import Batch, Member
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     Done,
-    Failure,
     NoParams,
     NoState,
     Outcome,
     Parked,
-    Run,
     Step,
     Workflow,
-    Write,
     declare,
 )
+from kilonova.workflows.moves.batch_steps import (
+    BatchRun,
+    create_context,
+    get_failure_reason,
+    has_incoming_servers,
+    on_end,
+    read_batch,
+)
 from kilonova.workflows.steps import late_heartbeats
-
-BatchRun = Run[NoParams, NoState]
 
 BUSY_TIMEOUT_S: Final = 600.0
 """Seconds that a batch waits for another action on one of its servers to finish."""
 _ENABLE_TIMEOUT_S: Final = 120.0  # an agent that has missed the message learns within a minute that its host is enabled
 _SOON_S, _POLL_S, _PAUSED_S = 0.2, 1.0, 30.0
-_NO_HOST: Final = NoValidHost(reason="").text.strip()
 
 
 @declare
@@ -66,17 +66,12 @@ def move_batch() -> Workflow[NoParams, NoState]:
     return Workflow("move_batch", NoParams, NoState, steps, on_done=on_end, on_failed=on_end)
 
 
-def _read_batch(api: ApiContext, run: BatchRun) -> Batch:
-    with api.cells.database(run.database).read() as connection:
-        return move_batches.read(connection, run.subject)
-
-
 def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     """Notify the scheduler and the host's agent of whether the host is enabled, before a batch of migrations.
 
     If servers are to migrate onto the host, wait until Placement no longer marks the host as disabled.
     """
-    batch = _read_batch(api, run)
+    batch = read_batch(api, run)
     if not run.expired:
         hosts.notify_scheduler(api, [batch.host])
         hosts.request_report(api, batch.host)
@@ -88,7 +83,7 @@ def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
 
 def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     """Check the moves in progress, and start more up to the batch's concurrency limit."""
-    batch, database = _read_batch(api, run), api.cells.database(run.database)
+    batch, database = read_batch(api, run), api.cells.database(run.database)
     members = _list_members(api, run, batch)
     unfinished = [entry.server for entry in members if entry.status in ("waiting", "moving")]
     by_uuid = {server.uuid: server for server in servers.get_many(database, unfinished) if not server.deleted}
@@ -105,7 +100,7 @@ def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
                 ready[entry.server] = by_uuid[entry.server]
     if ready or tuple(members) != batch.servers:
         return Parked((), _SOON_S, partial(_store, api, run, members, ready))
-    if not moving and (batch.status == "cancelling" or not (unfinished or _has_incoming_servers(api, run, batch))):
+    if not moving and (batch.status == "cancelling" or not (unfinished or _expects_servers(api, run, batch))):
         return Done()
     return Parked((), _PAUSED_S if batch.status == "paused" and not moving else _POLL_S)
 
@@ -117,19 +112,8 @@ def _list_members(api: ApiContext, run: BatchRun, batch: Batch) -> list[Member]:
     return [*batch.servers, *(Member(uuid, name) for uuid, name in chosen.items() if uuid not in known)]
 
 
-def _has_incoming_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
-    """Return whether a server that was scheduled before the host was disabled is still arriving on that host."""
-    node = None if KINDS[batch.kind].inwards else hosts.get_node(api, batch.host)
-    if node is None:
-        return False
-    try:
-        claimed = set(api.placement.get_provider_allocations(node.uuid)) - {entry.server for entry in batch.servers}
-    except Unavailable:
-        return True
-    incoming = servers.get_many(api.cells.database(run.database), sorted(claimed))
-    return any(
-        entry.task_state or entry.host == batch.host for entry in incoming if not (entry.deleted or entry.hidden)
-    )
+def _expects_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
+    return not KINDS[batch.kind].inwards and has_incoming_servers(api, run, batch)
 
 
 def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
@@ -189,21 +173,13 @@ def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: Found
     if migration.status in ("completed", "confirmed", "done"):
         return replace(member, status="moved", reason=None)
     if migration.status not in migrations.UNDER_WAY:
-        return replace(member, status="stays", destination=None, reason=_get_failure_reason(api, run, migration))
+        return replace(member, status="stays", destination=None, reason=get_failure_reason(api, run, migration))
     if migration.status == "finished" and not (member.cross_cell and found.server.task_state):
         try:
-            resize.confirm_if_healthy(api, _create_context(run), found)
+            resize.confirm_if_healthy(api, create_context(run), found)
         except (Conflict, Invalid) as error:
             return _mark_busy(member, f"Its migration is not confirmed: {error.text}")
     return member
-
-
-def _get_failure_reason(api: ApiContext, run: BatchRun, migration: Migration) -> str:
-    server = migration.instance_uuid
-    fault = servers.get_faults(api.cells.database(run.database), [server]).get(server)
-    if fault is None or fault.created_at < migration.created_at:
-        return f"Its migration has ended as {migration.status}."
-    return f"{_NO_HOST} {fault.details}" if fault.message.startswith(_NO_HOST) else fault.message
 
 
 def _store(
@@ -226,7 +202,7 @@ def _start_move(
 
     The migration is postponed if the server has changed since `_check_member` found it ready.
     """
-    kind, ctx = KINDS[batch.kind], _create_context(run)
+    kind, ctx = KINDS[batch.kind], create_context(run)
     method = kind.ways[server.vm_state]
     host = batch.host if kind.inwards else None
     params = Move(ids.new_uuid(), host, stopped=server.vm_state == states.STOPPED, cross_cell=member.cross_cell)
@@ -239,26 +215,3 @@ def _start_move(
     child = accept_action(connection, api, ctx, run.database, server, actions.ROWS[method.action], params)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))
     return replace(member, status="moving", way=method.name, migration=params.migration, busy_since=None)
-
-
-def _create_context(run: BatchRun) -> Context:
-    """Return the batch's request context with a new request id, so that each move gets its own instance action."""
-    request_ids = {"request_id": ids.new_request_id(), "global_request_id": run.ctx.request_id}
-    return from_message(run.ctx.to_message() | request_ids, overwrite=False)
-
-
-def on_end(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
-    """Mark a batch of migrations as done, cancelled or failed. Servers not yet started stay on their host."""
-
-    def write(connection: Connection) -> None:
-        batch = move_batches.read(connection, run.subject, lock=True)
-        status = "failed" if failure else "cancelled" if batch.status == "cancelling" else "done"
-        reason = failure.text if failure else f"The {batch.kind} was cancelled."
-        members = [
-            replace(entry, status="stays", reason=reason) if entry.status == "waiting" else entry
-            for entry in batch.servers
-        ]
-        move_batches.set_members(connection, batch.uuid, members)
-        move_batches.set_status(connection, batch.uuid, status)
-
-    return write

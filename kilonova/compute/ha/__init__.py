@@ -1,0 +1,1 @@
+"""High availability: which servers are protected, where fencing is enabled, and the recoveries of failed hosts."""
