@@ -28,6 +28,7 @@ from kilonova.agent.commands import (
 from kilonova.agent.consoles import open_console
 from kilonova.agent.copied_providers import CopiedProviderTracker
 from kilonova.agent.dispatch import Dispatcher
+from kilonova.agent.evacuated_guests import EvacuatedGuests
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.key_checks import KeyChecks
 from kilonova.agent.live_migration import LiveMigrations
@@ -64,7 +65,6 @@ from kilonova.core.errors import Conflict, KilonovaError, Unavailable
 from kilonova.virt.driver import (
     Driver,
     GuestDiagnostics,
-    GuestNotFound,
     GuestUnharmed,
     Inventory,
     Lifecycle,
@@ -123,6 +123,7 @@ class Agent:
             max_concurrent_snapshots=settings.max_concurrent_snapshots,
         )
         self._changes = PowerStateReporter(bus, driver, lambda: self._periodic.run_soon("changes"))
+        self._evacuated = EvacuatedGuests(driver, lambda: self._periodic.run_soon("beat"))
         self._image_caching = ImagePrecacher(driver)
         self._migrations = LiveMigrations(bus, settings, lambda: self._periodic.run_soon("resume"))
         self._periodic = PeriodicTasks(self._build_tasks())
@@ -225,9 +226,16 @@ class Agent:
             self._ask_at = clock.monotonic()  # for the servers that were evacuated meanwhile
             self._periodic.run_soon("beat")
 
+    def stop_all_guests(self, host: str) -> None:
+        """Force off all guests of a host, as the loss of its power would. For fault injection."""
+        lifecycle = need(self._driver, Lifecycle)
+        for guest in lifecycle.guests(host):
+            lifecycle.power(host, guest.server, "shutdown", 0)
+
     # -- handlers
 
     def _run(self, command: Command, driver: Driver, claims: Claims, request: Any) -> Result:
+        self._evacuated.check(command.row, request)
         if seconds := self._before(command.row.name, request):
             self._periodic.run_soon("resume", seconds)
             raise CommandUnfinished
@@ -274,19 +282,6 @@ class Agent:
         """
         now = self._state.get_last_workflows([guest.server for guest in guests])
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
-
-    def _stop_evacuated(self, guests: Iterable[tuple[str, str]]) -> None:
-        """Force off the guests that evacuated servers left on this agent's hosts. A reconciler deletes them later.
-
-        guests: (server, host) pairs.
-        """
-        for server, host in guests:
-            try:
-                need(self._driver, Lifecycle).power(host, server, "shutdown", 0)
-            except GuestNotFound:
-                continue
-            except KilonovaError as error:
-                LOG.error("The guest of evacuated server %s may still run on host %s: %s", server, host, error.text)
 
     def _cache_images(self, _ctx: Context, request: CacheImages) -> None:
         self._image_caching.load(request)
@@ -335,10 +330,15 @@ class Agent:
         Returns a short retry delay while the conductor is unreachable at startup.
         """
         first = not self._registered.is_set()
-        ask = first or self._failures > 0 or clock.monotonic() >= self._ask_at
+        awaited = self._evacuated.is_awaited
+        ask = first or awaited or self._failures > 0 or clock.monotonic() >= self._ask_at
         try:
+            self._evacuated.begin_heartbeat()
             reply = self._reporter.send_heartbeat(self._dispatcher.list_in_flight(), ask=ask, first=first)
-            self._stop_evacuated(reply.evacuated)
+            if ask or reply.evacuated:
+                self._evacuated.update(reply.evacuated)
+            if awaited:
+                self.resume()
             if reply.disabled is not None:
                 self._ask_at = clock.monotonic() + _DISABLED_POLL_INTERVAL
                 self._tracker.set_disabled(self._hosts, reply.disabled)

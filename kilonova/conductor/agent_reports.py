@@ -24,7 +24,7 @@ from kilonova.conductor import guest_power_events, host_notifications
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
-from kilonova.db.queries import host_metrics, hosts, migrations, servers
+from kilonova.db.queries import host_metrics, host_recoveries, hosts, migrations, servers
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)
@@ -115,7 +115,8 @@ class AgentReports:
             return HeartbeatReply(unknown=unknown, time=clock.utcnow())
         with self._cell.read() as connection:
             disabled = hosts.list_disabled_hosts(connection, message.agent)
-            evacuated = tuple(migrations.list_evacuated_guests(connection, message.agent))
+            fenced = host_recoveries.list_fenced_guests(connection, message.agent)  # first: they become evacuated
+            evacuated = tuple(dict.fromkeys((*fenced, *migrations.list_evacuated_guests(connection, message.agent))))
         return HeartbeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
 
     def _handle_guest_changed(self, _ctx: Context, message: GuestChanged) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, GuestChanged, GuestChangedReply
 from kilonova.core import states
 from kilonova.core.context import service_context
-from kilonova.db.queries import actions, servers
+from kilonova.db.queries import actions, host_recoveries, servers
 from kilonova.sql.engine import Database
 from kilonova.workflows.power import OUTCOMES
 
@@ -42,6 +42,9 @@ def sync_power_state(cell: Database, change: GuestChanged, *, resume: bool = Fal
     )  # the reconciler switches it off
     if server.host != change.host or server.power_state == change.power_state or started:
         return GuestChangedReply(settled=True)
+    with cell.read() as connection:
+        if change.host in host_recoveries.list_evacuating_hosts(connection):  # it is to run elsewhere
+            return GuestChangedReply(settled=True)
     if change.version != server.version:
         return GuestChangedReply(settled=False, version=server.version)
     values: dict[str, Any] = {"power_state": change.power_state}

@@ -33,6 +33,7 @@ from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import denormalized_table_checks
 from kilonova.sql.engine import Database
+from kilonova.wiring.host_monitor import create_host_monitor
 from kilonova.wiring.metrics import create_meters
 from kilonova.wiring.process_components import Cloud, Part, create_process, mount_apps
 from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
@@ -106,6 +107,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         handlers |= reconcilers.handlers()
     parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
     parts += [reconcilers] if API in journals else []
+    parts += [create_host_monitor(conf, api, cell, process_meters)] if cell else []
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
     return _create_process(conf, instance, parts, shared, process_meters)
 

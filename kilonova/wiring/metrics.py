@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.conductor import metrics as conductor
+from kilonova.conductor.ha import metrics as ha
 from kilonova.core import process_metrics
 from kilonova.core.metrics import Meters
 from kilonova.http import metrics as http
@@ -14,6 +15,7 @@ TABLES: Final = {
     "Services over HTTP": http.METRICS,
     "Placement": placement.METRICS,
     "Reconcilers": conductor.METRICS,
+    "High availability": ha.METRICS,
     "The process": process_metrics.METRICS,
 }
 

@@ -20,7 +20,7 @@ from kilonova.core.context import service_context
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.volumes.volumes import POOLS
 from kilonova.workflows.engine.step import AnyWorkflow
-from tests.workflows import live_migration_scenarios, move_requests
+from tests.workflows import live_migration_scenarios, move_requests, recovery_scenarios
 from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.fake_manila import share
 from tests.workflows.image_requests import create_backup, create_image
@@ -394,6 +394,10 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario(
         "evacuate", states.ACTIVE, prepare=move_requests.server_on_a_dead_host, start=move_requests.evacuate,
         fails=_ERROR,
+    ),
+    Scenario(
+        "recover", None, prepare=recovery_scenarios.protected_server, start=recovery_scenarios.recover,
+        workflows=("recover_host",),
     ),
     Scenario("delete_volumes", None, prepare=_only_a_volume, start=_delete_unscheduled),
     Scenario("mirror_aggregates", None, prepare=_no_server, start=_join_aggregate),

@@ -11,6 +11,7 @@ from kilonova.api.scheduler import (
     decisions,
     dry_runs,
     eligibility,
+    high_availability,
     host_drain,
     recent_api_calls,
     reconcilers,
@@ -34,6 +35,7 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
     *reconcilers.OPS,
     *recent_api_calls.OPS,
     *host_drain.OPS,
+    *high_availability.OPS,
     *cloud_overview.OPS,
     *servers.OPS,
 )

@@ -12,15 +12,12 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from kilonova.cmd.support import api_clients, cloud_problems, table_output
 from kilonova.core import clock
-from kilonova.core.errors import Conflict, Invalid, NotFound
+from kilonova.core.errors import Invalid
 from kilonova.core.escaping import to_url_segment
-
-if TYPE_CHECKING:
-    from kilonova.clients.rest import RestClient
 
 _START_COMMANDS: Final = {
     "drain": "disable the host, live-migrate its running servers and cold-migrate its stopped servers",
@@ -65,7 +62,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Start, control or show the host's drain or restore, and print the status of each server."""
-    call = partial(_call, api_clients.create_scheduler_client(arguments))
+    call = partial(api_clients.call_plainly, api_clients.create_scheduler_client(arguments))
     if arguments.host is None:
         return _list_hosts(arguments, call)
     path = f"/hosts/{to_url_segment(arguments.host)}"
@@ -105,14 +102,6 @@ def _list_hosts(arguments: argparse.Namespace, call: Callable[[str, str], Docume
     ]
     table_output.show(("Host", "Zone", "State", "Status", "Reason", "Drain"), rows, arguments.format)
     return 0
-
-
-def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:
-    """Call the scheduler API. A 404 or 409 is raised as Invalid, so that only the API's own message is shown."""
-    try:
-        return api_clients.call(client, method, path, body)
-    except (Conflict, NotFound) as error:
-        raise Invalid(error.details.get("reason") or error.text) from error
 
 
 def _build_request(arguments: argparse.Namespace) -> tuple[str, Document | None]:

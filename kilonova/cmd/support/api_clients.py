@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
 
 from kilonova.cmd.support import credentials, state_dir, table_output
-from kilonova.core.errors import Forbidden, Invalid
+from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
@@ -183,6 +183,14 @@ def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None
             raise
         raise AdminRequired from error
     return response
+
+
+def call_plainly(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Call an API like `call`. A 404 or 409 is raised as Invalid, so that only the API's own message is shown."""
+    try:
+        return call(api, method, path, body)
+    except (Conflict, NotFound) as error:
+        raise Invalid(error.details.get("reason") or error.text) from error
 
 
 def _create_client(

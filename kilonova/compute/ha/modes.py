@@ -22,6 +22,7 @@ LOG = logging.getLogger(__name__)
 OFF, REPORT, RECOVER = "off", "report", "recover"
 MODES: Final = (OFF, REPORT, RECOVER)
 """The modes, the most cautious one first."""
+SCOPES: Final = (HOST, AGGREGATE)
 _PAUSED: Final = "paused"
 
 

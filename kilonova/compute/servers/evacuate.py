@@ -59,7 +59,7 @@ def evacuate(
         forced,
         stopped=stopped or server.vm_state == states.STOPPED,
         sealed_password=None if password is None else api.passwords.seal(password),
-        root_image=_find_shelved_image(api, server),
+        root_image=find_shelved_image(api, server),
         on_shared_storage=shared_storage,
     )
     start_action(
@@ -72,7 +72,7 @@ def evacuate(
     return password
 
 
-def _find_shelved_image(api: ApiContext, server: Server) -> str | None:
+def find_shelved_image(api: ApiContext, server: Server) -> str | None:
     """Return the shelve snapshot of a server whose host went down during an unshelve, if it still exists."""
     image = server.system_metadata.get(SHELVED_IMAGE) if server.vm_state == states.ERROR else None
     try:

@@ -21,7 +21,7 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import reconciliation, servers
+from kilonova.db.queries import host_recoveries, reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
@@ -44,8 +44,13 @@ def find_differences(api: ApiContext, cell: Cell, response: Guests, stop: StopGu
     """
     by_server = {(guest.server, guest.host): guest for guest in response.guests}
     with cell.database.read() as connection:
-        idle = reconciliation.list_idle_on_hosts(connection, response.hosts)
+        fenced = host_recoveries.list_evacuating_hosts(connection).intersection(response.hosts)
+        idle = reconciliation.list_idle_on_hosts(connection, [host for host in response.hosts if host not in fenced])
         moving = reconciliation.find_migrating_servers(connection, [server.uuid for server in idle])
+    for host in sorted(fenced):  # a finding, so that the next run compares its guests again
+        yield Finding(
+            f"fenced {host}", f"The guests of host {host} stay off until its recovery ends", None, routine=True
+        )
     for server in idle:
         guest = by_server.get((server.uuid, server.host))
         if server.uuid in moving:

@@ -1,8 +1,8 @@
-"""The `agent-silent` fault, which makes individual compute hosts appear down.
+"""The faults `agent-silent` and `host-unreachable`, which make individual compute hosts appear down.
 
 One agent serves many hosts, and its heartbeat counts for all of them. To take down one host, the host's service record
-is assigned to a fake agent with an old heartbeat. The control plane then detects the outage in its usual way. Commands
-to the fake agent wait, as they would in a broker's queue.
+is assigned to its own fake agent with an old heartbeat. The control plane then detects the outage in its usual way.
+Commands to the fake agent wait, as they would in a broker's queue.
 
 The outage ends when the real agent reports the host to the control plane again. A restart of the agent also has that
 effect.
@@ -22,7 +22,7 @@ from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.db.queries.hosts import AgentDirectory, assign_to_offline_agent
 
-_OFFLINE_AGENT: Final = "silent-agent"
+_OFFLINE_AGENT: Final = "silent-agent:{host}"
 
 
 class Agent(Protocol):
@@ -41,6 +41,8 @@ class Agent(Protocol):
 
     def set_silent(self, hosts: Collection[str]) -> None: ...
 
+    def stop_all_guests(self, host: str) -> None: ...
+
 
 class HostOutages:
     """The hosts of one agent that are simulated as down, and the commands queued for them."""
@@ -49,8 +51,8 @@ class HostOutages:
         self._api, self._agent, self._directory = api, agent, directory
         self._lock = threading.Lock()
         self._queues: dict[str, dict[str, Callable[[], None]]] = {}  # by silent host and command id
-        handlers = {name: partial(self._receive, row) for name, row in COMMANDS.items()}
-        api.bus.serve("agent", handlers, address=_OFFLINE_AGENT)
+        self._handlers = {name: partial(self._receive, row) for name, row in COMMANDS.items()}
+        self._served: list[str] = []  # also after an outage, for conductors that still have the address
 
     def set(self, hosts: frozenset[str]) -> None:
         """Simulate an outage of exactly these hosts. Not thread-safe.
@@ -61,8 +63,13 @@ class HostOutages:
             return
         self._agent.set_silent(hosts)
         long_ago = clock.after(-2 * self._api.settings.service_down_time)
-        for cell in self._api.cells:
-            assign_to_offline_agent(cell.database, _OFFLINE_AGENT, hosts, long_ago)
+        for host in sorted(hosts ^ self._queues.keys()):
+            agent = _OFFLINE_AGENT.format(host=host)
+            if host not in self._served:
+                self._api.bus.serve("agent", self._handlers, address=agent)
+                self._served.append(host)
+            for cell in self._api.cells:
+                assign_to_offline_agent(cell.database, agent, hosts & {host}, long_ago)
         self._directory.clear_cache()
         self._api.bus.cast(hosts_changed, HostsChanged(tuple(hosts ^ self._queues.keys())))
         with self._lock:

@@ -14,8 +14,9 @@ from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.lab.faults.active_faults import ActiveFaults, Fault
 from kilonova.lab.faults.api_faults import Operations, find_service, normalize_operation
 from kilonova.lab.faults.driver_faults import CommandFaults
+from kilonova.lab.faults.fencing import LabFencing
 from kilonova.lab.faults.host_outages import Agent, HostOutages
-from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, FaultKind
+from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, HOST_UNREACHABLE, FaultKind
 
 
 class FaultInvalid(Invalid):
@@ -30,6 +31,7 @@ class FaultInjector:
 
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:
         self.active = ActiveFaults()
+        self.fencing = LabFencing(self.active, agent.stop_all_guests)
         self._api, self._agent, self._operations = api, agent, operations
         self._silent = HostOutages(api, agent, directory)
         self._lock = threading.Lock()
@@ -60,7 +62,7 @@ class FaultInjector:
 
     def _apply(self) -> None:
         with self._lock:
-            self._silent.set(self._list_affected_hosts(AGENT_SILENT))
+            self._silent.set(self._list_affected_hosts(AGENT_SILENT) | self._list_affected_hosts(HOST_UNREACHABLE))
             self._agent.set_full(self._list_affected_hosts(HOST_FULL))
         self._agent.resume()
 

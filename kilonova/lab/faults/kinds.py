@@ -128,6 +128,12 @@ HOST_FULL: Final = FaultKind(
 AGENT_SILENT: Final = FaultKind(
     "agent-silent", "The agent of a host falls silent: the host is down.", "The agent of {host} is silent.", (_HOST,)
 )
+HOST_UNREACHABLE: Final = FaultKind(
+    "host-unreachable",
+    "A host is down, and does not respond to checks either: high availability fences it.",
+    "Host {host} is unreachable, and its fence device {fencing}.",
+    (_HOST, Parameter("fencing", "what the host's fence device does", default="works", choices=("works", "fails"))),
+)
 SLOW_BUILD: Final = FaultKind(
     "slow-build", "New servers stay in BUILD for some time.", "Builds take {seconds:g} s.", (_SECONDS, _TIMES)
 )
@@ -147,6 +153,7 @@ SERVER_HOLD: Final = FaultKind(
 KINDS: Final = {
     kind.name: kind
     for kind in (
-        API_ERROR, API_DELAY, DRIVER_ERROR, DRIVER_DELAY, HOST_FULL, AGENT_SILENT, SLOW_BUILD, SLOW_IMAGE, SERVER_HOLD,
+        API_ERROR, API_DELAY, DRIVER_ERROR, DRIVER_DELAY, HOST_FULL, AGENT_SILENT, HOST_UNREACHABLE, SLOW_BUILD,
+        SLOW_IMAGE, SERVER_HOLD,
     )
 }  # fmt: skip

@@ -7,7 +7,7 @@ from typing import Any
 
 from kilonova.clients.rest import RestClient
 from kilonova.core.context import Context
-from kilonova.operate.doctor import boot_test, brokers, cells, databases, endpoints, network, options, users
+from kilonova.operate.doctor import boot_test, brokers, cells, databases, endpoints, fencing, network, options, users
 from kilonova.operate.doctor.report import Finding, Report
 from kilonova.operate.placement.status import Result
 from kilonova.wiring.service_users import ServiceUsers
@@ -37,6 +37,8 @@ def run_checks(report: Report, conf: Any, placement: Any, boot: boot_test.BootOp
         clients = endpoints.check(report, conf, service_users, logged_in, used)
         if region and "neutron" in clients:
             network.check(report, conf, clients["neutron"], region.hosts)
+        if region:
+            fencing.check(report, conf, region)
         if boot is None:
             return
         if region is None:

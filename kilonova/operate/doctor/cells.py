@@ -27,11 +27,13 @@ _MAX_NAMES = 10
 class RegionInfo:
     """The cells and hosts that the cell checks discovered, for use by later checks.
 
+    api: the API database, if it is usable.
     cells: rows of the cell registry.
     databases: the cells' databases.
     hosts: names of the hosts that are up.
     """
 
+    api: Database | None = None
     transport_url: str | None = None
     cells: list[Any] = field(default_factory=list)
     databases: list[Database] = field(default_factory=list)
@@ -44,6 +46,7 @@ def check(report: Report, closing: ExitStack, conf: Any) -> RegionInfo:
     api = databases.check(report, closing, "api", "[api_database] connection", API_REVISIONS, open_api)
     if api is None:
         return info
+    info.api = api
     report.check("cells", "kilonova cell create_cell", lambda: _check_registry(conf, api, info))
     for cell in info.cells:
         name, fix = get_display_name(cell), f"kilonova cell update_cell --cell_uuid {cell.uuid} --database_connection"

@@ -66,6 +66,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.wiring.consoleproxy import create_console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
+from kilonova.wiring.host_monitor import create_host_monitor
 from kilonova.wiring.metrics import create_meters
 from kilonova.wiring.process_components import Clients, Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
 from kilonova.wiring.scheduler_assembly import create_scheduler
@@ -149,11 +150,12 @@ def assemble(
     agent, hypervisors = _create_agent(conf, settings, api, qemu_hosts)
     lab = create_lab(settings, api, agent, directory, controls)
     apps |= create_lab_apps(lab, embedded)
-    consoles = create_console_proxy(conf, api)
+    consoles, fencing = create_console_proxy(conf, api), lab.faults.fencing if lab else None
     conductor = _create_conductor(conf, api, settings, in_order)
     reports = _create_report_handlers(conf, settings, api, cell1, directory, conductor)
     parts = [
         *_create_control_plane(conf, api, cell1, reports, [*embedded_parts, hypervisors], conductor, process_meters),
+        *(create_host_monitor(conf, api, cell.uuid, process_meters, fencing) for cell in api.cells),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases delayed responses
         dbs,

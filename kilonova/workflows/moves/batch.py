@@ -21,7 +21,7 @@ from kilonova.compute.servers import actions, lookup, migration_setup, resize
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.migration_setup import Move
-from kilonova.core import clock, ids, states
+from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.server import Server
@@ -45,13 +45,12 @@ from kilonova.workflows.moves.batch_steps import (
     create_context,
     get_failure_reason,
     has_incoming_servers,
+    mark_busy,
     on_end,
     read_batch,
 )
 from kilonova.workflows.steps import late_heartbeats
 
-BUSY_TIMEOUT_S: Final = 600.0
-"""Seconds that a batch waits for another action on one of its servers to finish."""
 _ENABLE_TIMEOUT_S: Final = 120.0  # an agent that has missed the message learns within a minute that its host is enabled
 _SOON_S, _POLL_S, _PAUSED_S = 0.2, 1.0, 30.0
 
@@ -125,22 +124,16 @@ def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, 
     if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
         return replace(member, status="gone", reason=None)
     if server.task_state is not None:
-        return _mark_busy(member, f"Its task_state is {server.task_state}.")
+        return mark_busy(member, f"Its task_state is {server.task_state}.")
     if late_heartbeats.is_in_grace_period(run):
         agent = hosts.get_agent_uncached(api, server.host)
         if agent is not None and not agent.alive:
-            return _mark_busy(member, "Its host has not sent a heartbeat yet.")
+            return mark_busy(member, "Its host has not sent a heartbeat yet.")
     reason = find_obstacle(api, run.ctx, kind, server)
     with api.cells.database(run.database).read() as connection:
         if reason is None and migrations.find_unconfirmed(connection, server.uuid) is not None:
-            return _mark_busy(member, migration_setup.ResizeUnconfirmed(server=server.uuid).text)
+            return mark_busy(member, migration_setup.ResizeUnconfirmed(server=server.uuid).text)
     return replace(member, status="stays" if reason else "waiting", reason=reason)
-
-
-def _mark_busy(member: Member, reason: str) -> Member:
-    since = member.busy_since or clock.utcnow()
-    status = member.status if clock.age(since) < BUSY_TIMEOUT_S else "stays"
-    return replace(member, status=status, reason=reason, busy_since=since)
 
 
 def _locate(api: ApiContext, run: BatchRun, member: Member, local: Mapping[str, Server]) -> FoundServer | None:
@@ -178,7 +171,7 @@ def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: Found
         try:
             resize.confirm_if_healthy(api, create_context(run), found)
         except (Conflict, Invalid) as error:
-            return _mark_busy(member, f"Its migration is not confirmed: {error.text}")
+            return mark_busy(member, f"Its migration is not confirmed: {error.text}")
     return member
 
 

@@ -8,13 +8,13 @@ from msgspec.structs import replace
 
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.core import ids
+from kilonova.core import clock, ids
 from kilonova.core.context import Context, from_message
 from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.db.queries import move_batches, servers
 from kilonova.db.queries.migrations import Migration
-from kilonova.db.queries.move_batches import Batch
+from kilonova.db.queries.move_batches import Batch, Member
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     Failure,
@@ -26,6 +26,8 @@ from kilonova.workflows.engine.step import (
 
 BatchRun = Run[NoParams, NoState]
 
+BUSY_TIMEOUT_S: Final = 600.0
+"""Seconds that a batch waits for another action on one of its servers to finish."""
 _NO_HOST: Final = NoValidHost(reason="").text.strip()
 
 
@@ -48,6 +50,13 @@ def has_incoming_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
     return any(
         entry.task_state or entry.host == batch.host for entry in incoming if not (entry.deleted or entry.hidden)
     )
+
+
+def mark_busy(member: Member, reason: str) -> Member:
+    """Return the record of a server that waits for another action, or stays because that takes too long."""
+    since = member.busy_since or clock.utcnow()
+    status = member.status if clock.age(since) < BUSY_TIMEOUT_S else "stays"
+    return replace(member, status=status, reason=reason, busy_since=since)
 
 
 def get_failure_reason(api: ApiContext, run: BatchRun, migration: Migration) -> str:

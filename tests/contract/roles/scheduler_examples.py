@@ -39,10 +39,14 @@ EXAMPLES = Examples(
         "POST /reconcilers/{name}": {"reconcile": {"dry_run": True}},
         "POST /hosts/{host}/batch": {"batch": {"kind": "restore"}},
         "PUT /hosts/{host}/batch": {"batch": {"order": "pause"}},
+        "PUT /ha": {"ha": {"paused": False}},
+        "PUT /ha/modes": {"mode": {"scope": "host", "name": "sim-0001", "mode": "default"}},
+        "PUT /hosts/{host}/recovery": {"recovery": {"order": "cancel"}},
         "POST /simulate": {"simulate": {"flavor": "42"}},
         "POST /board": {"board": {"flavors": ["42"], "images": [], "projects": []}},
         "POST /capacity": {"capacity": {"flavor": "42"}},
     },
-    {f"{method} /hosts/{{host}}/batch": 404 for method in ("GET", "POST", "PUT")},  # it was never drained
+    {f"{method} /hosts/{{host}}/batch": 404 for method in ("GET", "POST", "PUT")}  # it was never drained
+    | {f"{method} /hosts/{{host}}/recovery": 404 for method in ("GET", "PUT")},
     versions=VERSIONS,
 )

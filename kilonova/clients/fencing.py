@@ -1,0 +1,213 @@
+"""Checks whether a silent host responds on the network, and switches it off with fence agents or commands."""
+
+from __future__ import annotations
+
+import errno
+import os
+import queue
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, Protocol
+
+from kilonova.conf import fencing_file
+from kilonova.conf.fencing_file import HOST_PLACEHOLDER
+from kilonova.conf.settings import option
+from kilonova.core.concurrency import threads
+from kilonova.core.errors import Unavailable
+from kilonova.core.escaping import to_printable
+from kilonova.core.text_files import FileInvalid
+
+_STATUS_OFF: Final = 2  # the exit code of a fence agent's action `status`
+_NO_RESPONSE: Final = (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH)
+_MAX_OUTPUT: Final = 300
+_SECRET_OPTION: Final = re.compile(r"pass|secret|token|key|community", re.IGNORECASE)
+_TIMESTAMP: Final = re.compile(r"^\d{4}-\d\d-\d\d [\d:,]+ ", re.MULTILINE)
+_PLAIN_HOST: Final = re.compile(r"\w[\w.-]*", re.ASCII)
+
+
+class FencingFailed(Unavailable):
+    """A host could not be checked, or a fence device has not confirmed that it is off."""
+
+    code, message = "fencing_failed", "{reason}"
+
+
+class FenceDevice(Protocol):
+    """A means of switching one host off."""
+
+    @property
+    def name(self) -> str: ...
+
+    def power_off(self) -> None:
+        """Return when the host is off, also if it was off before. Raises FencingFailed."""
+        ...
+
+
+class Fencing(Protocol):
+    """The access to hosts that depends neither on their agents nor on the broker. The methods block."""
+
+    def check(self, host: str, address: str | None) -> str | None:
+        """Return how a host responds, or None if it does not. address: its own. Raises FencingFailed if unknown."""
+        ...
+
+    def list_devices(self, host: str) -> Sequence[FenceDevice]:
+        """Return a host's fence devices, in the order in which they are tried. Raises FencingFailed."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """A fence device that is a program: a standard fence agent, which reads `options`, or the operator's command."""
+
+    argv: tuple[str, ...]
+    timeout: float
+    options: Mapping[str, str] | None = field(default=None, repr=False)
+    status_argv: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The program's file name. Its arguments may be secret."""
+        return os.path.basename(self.argv[0])
+
+    def power_off(self) -> None:
+        self._run(self.argv, "off", (0,))
+
+    def get_status(self) -> str | None:
+        """Return what the device reports, without changing anything; None if it cannot be asked.
+
+        Raises FencingFailed, also if an agent ignores one of its options.
+        """
+        if self.options is not None:
+            code, output = self._run(self.argv, "status", (0, _STATUS_OFF))
+            if "Ignoring unknown option" in output:
+                raise FencingFailed(reason=f"{self.name}: {output}")
+            return "off" if code == _STATUS_OFF else "on"
+        _locate(self.argv[0])
+        if not self.status_argv:
+            return None
+        self._run(self.status_argv, "status", (0,))
+        return "reachable"
+
+    def _run(self, argv: Sequence[str], action: str, accepted: Sequence[int]) -> tuple[int, str]:
+        options = {} if self.options is None else {**self.options, "action": action}
+        text = "".join(f"{name}={value}\n" for name, value in options.items())
+        # A pipe would stay open while a child of the program lives.
+        with tempfile.TemporaryFile() as file:
+            try:
+                code = self._wait([_locate(argv[0]), *argv[1:]], text, file.fileno())
+            except OSError as error:
+                raise FencingFailed(reason=f"{self.name} cannot be run: {error.strerror}.") from None
+            file.seek(max(0, file.seek(0, os.SEEK_END) - 100 * _MAX_OUTPUT))
+            output = self._clean(file.read().decode(errors="replace"))
+        if code not in accepted:
+            raise FencingFailed(reason=f"{self.name} has failed with exit code {code}: {output.rstrip('.')}.")
+        return code, output
+
+    def _wait(self, argv: Sequence[str], text: str, output: int) -> int:
+        with subprocess.Popen(
+            argv, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
+        ) as process:
+            try:
+                process.communicate(text.encode(), self.timeout)
+            except subprocess.TimeoutExpired:
+                with suppress(ProcessLookupError):  # with its children, which could switch the host off much later
+                    os.killpg(process.pid, signal.SIGKILL)
+                raise FencingFailed(reason=f"{self.name} has not finished in {self.timeout:g} seconds.") from None
+            return process.returncode
+
+    def _clean(self, output: str) -> str:
+        """Return the end of a program's output as one line, without passwords, and the same for the same failure."""
+        for name, value in (self.options or {}).items():
+            if value and _SECRET_OPTION.search(name):
+                output = output.replace(value, "***")
+        return to_printable(" ".join(_TIMESTAMP.sub("", output).split())[-_MAX_OUTPUT:]) or "no output"
+
+
+def _locate(program: str) -> str:
+    path = shutil.which(program, path=os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin")
+    if path is None:
+        raise FencingFailed(reason=f"The program {program} is not installed, or not executable.")
+    return path
+
+
+@dataclass(frozen=True, slots=True)
+class FileFencing:
+    """The `Fencing` of real hosts. It reads the file for each use, so that a change needs no restart."""
+
+    path: str | None = option("ha.fencing_file")
+    check_ports: tuple[int, ...] = option("ha.check_ports")
+    check_timeout: float = option("ha.check_timeout")
+    fence_timeout: float = option("ha.fence_timeout")
+
+    def check(self, host: str, address: str | None) -> str | None:
+        names = [_fill(name, host) for name in self._find(host).check] or ([address] if address else [])
+        targets = [(ip, port) for name in names for ip in _resolve(name) for port in self.check_ports]
+        if not targets:
+            raise FencingFailed(reason="It has no address and port to check.")
+        results: queue.SimpleQueue[str | OSError | None] = queue.SimpleQueue()
+
+        def connect(ip: str, port: int) -> None:
+            results.put(self._connect(ip, port))
+
+        for target in targets:
+            threads.start("host-check", partial(connect, *target))
+        errors = []
+        for _ in targets:
+            if isinstance(result := results.get(), str):
+                return result
+            errors += [result] if result else []
+        if errors:
+            raise FencingFailed(reason=f"This conductor cannot connect to it: {errors[0].strerror}.")
+        return None
+
+    def list_devices(self, host: str) -> Sequence[Program]:
+        return [
+            Program(
+                tuple(_fill(word, host) for word in device.command or (device.agent or "",)),
+                self.fence_timeout,
+                {name: _fill(value, host) for name, value in device.options.items()} if device.agent else None,
+                tuple(_fill(word, host) for word in device.status_command),
+            )
+            for device in self._find(host).fence
+        ]
+
+    def load(self) -> fencing_file.FencingFile:
+        """Return the file's contents, which are empty if no file is configured. Raises FencingFailed."""
+        try:
+            return fencing_file.load(self.path) if self.path else fencing_file.FencingFile()
+        except FileInvalid as error:
+            raise FencingFailed(reason=f"[ha] fencing_file cannot be used: {error}.") from None
+
+    def _find(self, host: str) -> fencing_file.Host:
+        return self.load().find(host) or fencing_file.Host(name=host)
+
+    def _connect(self, ip: str, port: int) -> str | OSError | None:
+        """Return how an address responds, None if it does not, or the error that is not the fault of that host."""
+        try:
+            socket.create_connection((ip, port), self.check_timeout).close()
+        except (ConnectionRefusedError, ConnectionResetError):
+            pass  # its kernel runs, and so may its guests
+        except OSError as error:
+            return None if isinstance(error, TimeoutError) or error.errno in _NO_RESPONSE else error
+        return f"It responds to TCP connections at {ip}."
+
+
+def _resolve(name: str) -> list[str]:
+    try:
+        return sorted({str(found[4][0]) for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)})
+    except (OSError, UnicodeError):
+        raise FencingFailed(reason=f"The name {name} cannot be resolved.") from None
+
+
+def _fill(text: str, host: str) -> str:
+    """Replace the placeholder with a host's name, which its agent has chosen and so must not pass for an option."""
+    if HOST_PLACEHOLDER in text and not _PLAIN_HOST.fullmatch(host):
+        raise FencingFailed(reason=f"The host's name is not plain enough for {HOST_PLACEHOLDER}.")
+    return text.replace(HOST_PLACEHOLDER, host)

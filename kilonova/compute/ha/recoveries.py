@@ -1,0 +1,128 @@
+"""An operator's view of host recoveries, and the orders that confirm, repeat or cancel one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final, NamedTuple
+
+from kilonova.compute import hosts
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.ha import transitions
+from kilonova.core.context import Context
+from kilonova.core.errors import Conflict, NotFound
+from kilonova.db.queries import host_recoveries, move_batches
+from kilonova.db.queries.host_recoveries import EVACUATING, OPEN, PENDING, Recovery
+from kilonova.db.queries.move_batches import Member
+from kilonova.sql.connection import Connection
+
+
+class RecoveryNotFound(NotFound):
+    """The host has never stopped reporting while it had high availability."""
+
+    code, message = "recovery_not_found", "Host {host} has no recovery."
+
+
+class RecoveryConflict(Conflict):
+    """The state of a recovery or of its host does not allow an operator's order."""
+
+    code, message = "recovery_conflict", "The recovery of host {host} is {status}, and cannot take this order: {why}."
+
+
+class Progress(NamedTuple):
+    """A recovery with the status of each server, once it evacuates.
+
+    current: it has not ended, or its host has sent no heartbeat since.
+    """
+
+    recovery: Recovery
+    servers: tuple[Member, ...]
+    current: bool
+
+
+def list_latest(api: ApiContext) -> tuple[list[Progress], list[str]]:
+    """Return the latest recovery of each host, and the names of the cells that are unreachable."""
+    results = list(read_each(api, lambda connection: _read(connection, host_recoveries.list_latest(connection))))
+    found = [progress for _, of_cell in results for progress in of_cell or ()]
+    return found, [cell.name or cell.uuid for cell, of_cell in results if of_cell is None]
+
+
+def get_latest(api: ApiContext, host: str) -> Progress:
+    """Return a host's latest recovery. Raises HostNotFound and RecoveryNotFound."""
+    with hosts.get_cell(api, host).database.read() as connection:
+        if (recovery := host_recoveries.find_latest(connection, host)) is None:
+            raise RecoveryNotFound(host=host)
+        return _read(connection, [recovery])[0]
+
+
+def _read(connection: Connection, recoveries: list[Recovery]) -> list[Progress]:
+    current = {recovery.uuid for recovery in host_recoveries.list_current(connection)} if recoveries else ()
+    return [Progress(each, _list_members(connection, each), each.uuid in current) for each in recoveries]
+
+
+def _list_members(connection: Connection, recovery: Recovery) -> tuple[Member, ...]:
+    batches = move_batches.list_for_host(connection, recovery.host) if recovery.batch else ()
+    return next((batch.servers for batch in batches if batch.uuid == recovery.batch), ())
+
+
+def give_order(api: ApiContext, ctx: Context, host: str, order: str) -> Progress:
+    """Apply a key of ORDERS to a host's latest recovery. Raises HostNotFound, RecoveryNotFound and RecoveryConflict."""
+    cell, uuid = hosts.get_cell(api, host), get_latest(api, host).recovery.uuid
+    with cell.database.write() as connection:
+        if (recovery := host_recoveries.lock(connection, uuid)) is None:
+            raise RecoveryNotFound(host=host)
+        if why := ORDERS[order](connection, api, ctx, cell.uuid, recovery):
+            raise RecoveryConflict(host=host, status=recovery.status, why=why)
+    return get_latest(api, host)
+
+
+def _confirm_off(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
+    if recovery.batch is not None:
+        return "the host is known to be off already"
+    if host_recoveries.lock_agent(connection, recovery.host) != (recovery.last_heartbeat, recovery.agent_epoch):
+        return "the host has sent a heartbeat since"
+    if recovery.status == "responding":
+        return "the host responded to the last check. If it is off now, wait for the next one"
+    transitions.start_evacuation(
+        connection, api, ctx, cell, recovery, "An operator has confirmed that the host is off."
+    )
+    return None
+
+
+def _retry(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
+    if recovery.status in OPEN:
+        return "it has not ended"
+    if host_recoveries.lock_agent(connection, recovery.host) != (recovery.last_heartbeat, recovery.agent_epoch):
+        return "the host has sent a heartbeat since"
+    if recovery.batch is None:
+        reason = "An operator has reopened the recovery."
+        transitions.set_status(connection, api, recovery, "suspected", reason, ctx.user_id, attempted_at=None)
+    else:
+        transitions.start_evacuation(connection, api, ctx, cell, recovery, "An operator repeats the evacuations.")
+    return None
+
+
+def _cancel(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
+    if recovery.status == "fencing":
+        return "a fence device may be switching the host off. Wait for the result"
+    if recovery.status in PENDING:
+        reason = "An operator has cancelled the recovery."
+        transitions.set_status(connection, api, recovery, "cancelled", reason, ctx.user_id, owner=None)
+    elif recovery.status == EVACUATING and recovery.batch:
+        move_batches.set_status(connection, recovery.batch, "cancelling", ("running", "paused"))
+        reason = "An operator has cancelled the evacuations that have not started."
+        transitions.set_status(connection, api, recovery, EVACUATING, reason, ctx.user_id)
+        connection.after_commit.append(partial(wake, api, cell, recovery.batch, ctx))
+    else:
+        return "it has ended"
+    return None
+
+
+ORDERS: Final[Mapping[str, Callable[[Connection, ApiContext, Context, str, Recovery], str | None]]] = {
+    "confirm-off": _confirm_off,
+    "retry": _retry,
+    "cancel": _cancel,
+}
+"""An operator's orders. Each function changes a locked recovery, or returns why it cannot."""

@@ -1,0 +1,172 @@
+"""One attempt to check a silent host and to fence it, made by the conductor that holds the recovery's lease.
+
+Two conductors may make attempts at once if a lease has expired. That is harmless: only the owner can store a result,
+and each repeats all checks just before it uses a device.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+from kilonova.clients.fencing import FenceDevice, Fencing, FencingFailed
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha import modes, plan, transitions
+from kilonova.conductor.ha.metrics import FENCE_ATTEMPTS
+from kilonova.conductor.ha.silence import Silence
+from kilonova.core import clock
+from kilonova.core.context import service_context
+from kilonova.core.errors import KilonovaError
+from kilonova.core.metrics import Meters
+from kilonova.db.queries import host_recoveries, takeover
+from kilonova.db.queries.host_recoveries import PENDING, Recovery
+from kilonova.sql.connection import Connection
+
+RETURNED: Final = ("returned", "The host sends heartbeats again.")
+CHECK_VALID_S: Final = 5.0
+"""Seconds after a check without response in which a fence device may be started."""
+_CONTROL_HOSTS: Final = 3
+_CONFIRM: Final = "If it is off, confirm that with `kilonova ha confirm-off`."
+
+Verdict = tuple[str, str]
+"""A recovery's next status, and the reason."""
+
+
+class _Stop(Exception):
+    """Ends an attempt without fencing. args: the verdict, or nothing if the status stays."""
+
+
+def find_hold(api: ApiContext, all_modes: modes.Modes, silence: Silence, host: str) -> Verdict | None:
+    """Return why no conductor may fence a silent host now, whatever a check would show."""
+    if all_modes.get(host).mode == modes.OFF:
+        return "cancelled", "High availability was switched off for the host."
+    if all_modes.paused:
+        return "held", "An operator has paused all fencing."
+    if outage := silence.find_outage(host):
+        return "held", outage
+    return ("held", "The takeover from Nova is not finished.") if takeover.is_unfinished(api.cells.api) else None
+
+
+@dataclass(slots=True)
+class Attempt:
+    """An attempt. recovery: as it was claimed, with this attempt as its owner. get_silence: the latest reading."""
+
+    api: ApiContext
+    cell: str
+    fencing: Fencing
+    meters: Meters
+    get_silence: Callable[[], Silence]
+    recovery: Recovery
+    checked_at: float = float("-inf")
+
+    def run(self) -> None:
+        """Check the host, fence it if nothing forbids that, and store the result."""
+        try:
+            self._require_no_response()
+            self._require_room()
+            if modes.load(self.api.cells.api).get(self.recovery.host).mode == modes.REPORT:
+                raise _Stop("reported", "The host does not respond. It would be fenced, but its mode is report.")
+            self._start_evacuation(self._fence())
+        except _Stop as stop:
+            self._release(stop.args)
+
+    def _require_no_response(self) -> None:
+        """Stop unless the host does not respond to a check to which a working host does."""
+        silence, host = self.get_silence(), self.recovery.host
+        if host not in silence.heartbeats:
+            raise _Stop
+        try:
+            if response := self.fencing.check(host, silence.heartbeats[host].address):
+                raise _Stop("responding", f"The host is not fenced: only its agent is down or cut off. {response}")
+        except FencingFailed as error:
+            raise _Stop("held", f"The host cannot be checked. {error.text}") from None
+        self.checked_at = clock.monotonic()
+        if not any(self._responds(beat.host, beat.address) for beat in silence.list_reporting()[:_CONTROL_HOSTS]):
+            raise _Stop(
+                "held", "Working hosts do not respond to the check either: see [ha] check_ports and the firewalls."
+            )
+
+    def _responds(self, host: str, address: str | None) -> bool:
+        try:
+            return self.fencing.check(host, address) is not None
+        except FencingFailed:
+            return False
+
+    def _require_room(self) -> None:
+        """Stop unless a server would be recovered. A host that is only cut off may still run them all."""
+        try:
+            members = plan.plan_recovery(self.api, service_context(overwrite=False), self.recovery.host)
+        except KilonovaError as error:
+            raise _Stop("held", f"The recovery cannot be planned: {error.text}") from None
+        protected = [member for member in members if member.priority is not None]
+        if not protected:
+            raise _Stop("reported", "The host does not respond, and has no protected server.")
+        if not any(member.destination for member in protected):
+            raise _Stop("held", "None of its protected servers could be evacuated: see `kilonova ha plan`.")
+
+    def _fence(self) -> FenceDevice:
+        """Try the host's fence devices in order, and return the one that has confirmed that it is off."""
+        try:
+            devices = self.fencing.list_devices(self.recovery.host)
+        except FencingFailed as error:
+            raise _Stop("unfenced", f"{error.text} {_CONFIRM}") from None
+        failures = []
+        for device in devices:
+            self._begin_fencing()
+            try:
+                device.power_off()
+            except FencingFailed as error:
+                failures.append(error.text)
+                self.checked_at = float("-inf")
+                self.meters.record(FENCE_ATTEMPTS, 1, "failed")
+            else:
+                self.meters.record(FENCE_ATTEMPTS, 1, "off")
+                return device
+        raise _Stop("unfenced", f"{' '.join(failures) or 'The host has no fence device.'} {_CONFIRM}")
+
+    def _begin_fencing(self) -> None:
+        """Repeat every check whose result may have changed, and store that a device is about to be used."""
+        if clock.monotonic() - self.checked_at > CHECK_VALID_S / 2:
+            self._require_no_response()
+        silence, all_modes, host = self.get_silence(), modes.load(self.api.cells.api), self.recovery.host
+        if hold := find_hold(self.api, all_modes, silence, host):
+            raise _Stop(*hold)
+        if not (silence.is_fresh and silence.is_silent(host) and all_modes.get(host).mode == modes.RECOVER):
+            raise _Stop
+        with self._lock() as (connection, recovery):
+            if host_recoveries.lock_agent(connection, host) != (recovery.last_heartbeat, recovery.agent_epoch):
+                raise _Stop(*RETURNED)
+            transitions.set_status(connection, self.api, recovery, "fencing", "The host does not respond.")
+        if clock.monotonic() - self.checked_at > CHECK_VALID_S:  # this process or the database has stalled
+            raise _Stop
+
+    def _start_evacuation(self, device: FenceDevice) -> None:
+        """Evacuate the host. A late heartbeat changes nothing, but one of a new process shows that it is on again."""
+        with self._lock() as (connection, recovery):
+            heartbeat = host_recoveries.lock_agent(connection, recovery.host)
+            if heartbeat is None or heartbeat[1] != recovery.agent_epoch:
+                raise _Stop(*RETURNED)
+            ctx, reason = service_context(overwrite=False), f"{device.name} has confirmed that the host is off."
+            transitions.start_evacuation(connection, self.api, ctx, self.cell, recovery, reason)
+
+    def _release(self, verdict: Sequence[str]) -> None:
+        try:
+            with self._lock() as (connection, recovery):
+                recovery = host_recoveries.update(connection, recovery, owner=None, attempted_at=clock.utcnow())
+                if not verdict and recovery.status == "fencing":
+                    verdict = ("held", "The fencing was interrupted, and the host is checked again.")
+                if verdict:
+                    transitions.set_status(connection, self.api, recovery, verdict[0], verdict[1])
+        except _Stop:
+            return
+
+    @contextmanager
+    def _lock(self) -> Iterator[tuple[Connection, Recovery]]:
+        """Open a transaction with the recovery locked. Stop if an operator or another conductor has taken it."""
+        with self.api.cells.database(self.cell).write() as connection:
+            recovery = host_recoveries.lock(connection, self.recovery.uuid)
+            if recovery is None or recovery.owner != self.recovery.owner or recovery.status not in PENDING:
+                raise _Stop
+            yield connection, recovery

@@ -1,0 +1,138 @@
+"""Watches the heartbeats of a cell's hosts, opens a recovery for each silent one, and starts attempts to fence it.
+
+Every conductor of the cell does this. The recovery's row is the only shared state, so any of them can be killed.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from functools import partial
+from typing import Final
+
+from kilonova.clients.fencing import Fencing
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha import modes, transitions
+from kilonova.conductor.ha import metrics
+from kilonova.conductor.ha.attempt import RETURNED, Attempt, Verdict, find_hold
+from kilonova.conductor.ha.settings import MonitorSettings
+from kilonova.conductor.ha.silence import Silence
+from kilonova.conductor.periodic_job import PeriodicJob
+from kilonova.core import clock, ids
+from kilonova.core.concurrency import threads
+from kilonova.core.metrics import OFF, Meters
+from kilonova.db.queries import host_recoveries
+from kilonova.db.queries.host_recoveries import ENDED, OPEN, PENDING, Event, Heartbeat, Recovery
+from kilonova.sql.transient_errors import log_failure
+
+LOG = logging.getLogger(__name__)
+
+_LEASE_INTERVALS: Final = 5
+_IDLE_INTERVALS: Final = 5  # between readings while no host has a mode
+_MAX_ATTEMPTS: Final = 32
+
+
+class HostMonitor(PeriodicJob):
+    """A conductor's thread that detects the failed hosts of one cell."""
+
+    def __init__(
+        self, api: ApiContext, cell: str, fencing: Fencing, settings: MonitorSettings, meters: Meters = OFF
+    ) -> None:
+        self._api, self._cell, self._fencing, self._settings, self._meters = api, cell, fencing, settings, meters
+        self._database = api.cells.database(cell)
+        self._silence = Silence(settings)
+        self._started_at, self._idle_until = clock.monotonic(), float("-inf")
+        self._attempts: dict[str, Attempt] = {}  # by recovery
+        super().__init__("host-monitor", self.check, settings.interval)
+
+    def check(self) -> None:
+        """Read the heartbeats once, and advance each recovery whose host is not fenced yet."""
+        if clock.monotonic() < self._idle_until:
+            return
+        try:
+            self._check()
+        except Exception:
+            self._silence = Silence(self._settings)  # heartbeats may have been lost for the same reason
+            raise
+
+    def _check(self) -> None:
+        all_modes = modes.load(self._api.cells.api)
+        with self._database.read() as connection:
+            current = host_recoveries.list_current(connection)  # first, so that no heartbeat is older than these
+            is_used = bool(all_modes.hosts or current)
+            self._silence = self._silence.advance(host_recoveries.list_heartbeats(connection) if is_used else ())
+        if not is_used:
+            self._idle_until = clock.monotonic() + _IDLE_INTERVALS * self._interval
+        counts = Counter(recovery.status for recovery in current)
+        for status in (*OPEN, *ENDED):
+            self._meters.record(metrics.RECOVERIES, counts[status], status)
+        self._meters.record(metrics.PAUSED, all_modes.paused)
+        handled = {recovery.host for recovery in current}
+        for host, heartbeat in self._silence.heartbeats.items():
+            if host not in handled and self._silence.is_silent(host) and all_modes.get(host).mode != modes.OFF:
+                current += self._open(heartbeat)
+        for recovery in current:
+            if recovery.status in PENDING:
+                self._advance(recovery, all_modes)
+
+    def _open(self, heartbeat: Heartbeat) -> list[Recovery]:
+        event = Event(
+            clock.utcnow(), "suspected", f"The host has sent no heartbeat for {self._settings.down_time:g} seconds."
+        )
+        recovery = Recovery(ids.new_uuid(), heartbeat.host, heartbeat.time, heartbeat.epoch, event.status, (event,))
+        if not host_recoveries.insert(self._database, recovery):
+            return []
+        transitions.announce(self._api, recovery, event)
+        return [recovery]
+
+    def _advance(self, recovery: Recovery, all_modes: modes.Modes) -> None:
+        attempt, heartbeat = self._attempts.get(recovery.uuid), self._silence.heartbeats.get(recovery.host)
+        idle_s = (
+            abs((clock.utcnow() - recovery.attempted_at).total_seconds()) if recovery.attempted_at else float("inf")
+        )
+        if attempt is not None:
+            if attempt.recovery.owner == recovery.owner:
+                self._change(recovery, owner=recovery.owner)
+        elif recovery.owner is not None and idle_s < _LEASE_INTERVALS * self._interval:
+            return
+        elif heartbeat is None:
+            self._change(recovery, ("cancelled", "The host was deleted, or has no agent."))
+        elif heartbeat.time != recovery.last_heartbeat:
+            self._change(recovery, RETURNED)
+        elif not self._silence.is_silent(recovery.host):
+            return
+        elif hold := find_hold(self._api, all_modes, self._silence, recovery.host):
+            if hold != (recovery.status, recovery.events[-1].reason):
+                self._change(recovery, hold)
+        elif clock.monotonic() - self._started_at < self._settings.startup_delay:
+            if recovery.status == "suspected":  # any other conductor may proceed
+                self._change(recovery, ("held", "The conductor has just started: see [ha] startup_delay."))
+        elif recovery.owner is not None or idle_s >= self._api.settings.recovery_retry_interval:
+            self._start_attempt(recovery)
+
+    def _change(self, seen: Recovery, verdict: Verdict | None = None, *, owner: str | None = None) -> Recovery | None:
+        """Store a verdict, or take or renew the lease for `owner`. Returns None if the recovery has changed."""
+        with self._database.write() as connection:
+            if host_recoveries.lock(connection, seen.uuid) != seen:
+                return None
+            if verdict is not None:
+                return transitions.set_status(connection, self._api, seen, *verdict, owner=None, attempted_at=None)
+            return host_recoveries.update(connection, seen, owner=owner, attempted_at=clock.utcnow())
+
+    def _start_attempt(self, recovery: Recovery) -> None:
+        if len(self._attempts) < _MAX_ATTEMPTS and (claimed := self._change(recovery, owner=ids.new_uuid())):
+            attempt = Attempt(self._api, self._cell, self._fencing, self._meters, lambda: self._silence, claimed)
+            self._attempts[recovery.uuid] = attempt
+            try:
+                threads.start("fencing", partial(self._run_attempt, attempt))
+            except RuntimeError:
+                del self._attempts[recovery.uuid]
+                raise
+
+    def _run_attempt(self, attempt: Attempt) -> None:
+        try:
+            attempt.run()
+        except Exception as error:
+            log_failure(LOG, error, "The attempt to fence host %s failed, and is repeated", attempt.recovery.host)
+        finally:
+            del self._attempts[attempt.recovery.uuid]

@@ -1,0 +1,72 @@
+"""Checks of high availability: the fencing file, and the second check and fence devices of each enabled host.
+
+No device is told to switch anything off.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+from kilonova.clients.fencing import FileFencing, Program
+from kilonova.compute.ha import modes
+from kilonova.conf.settings import read_settings
+from kilonova.db.queries import host_recoveries
+from kilonova.operate.doctor.cells import RegionInfo
+from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
+
+_FILE: Final = "[ha] fencing_file"
+
+
+def check(report: Report, conf: Any, region: RegionInfo) -> None:
+    """Check each host that has high availability, or an entry in the file. Without either, nothing is reported."""
+    fencing = read_settings(FileFencing, conf, fence_timeout=min(conf.ha.fence_timeout, 0.9 * report.seconds))
+    if region.api is None or (fencing.path and not report.check("fencing file", _FILE, partial(_check_file, fencing))):
+        return
+    all_modes, file = modes.load(region.api), fencing.load()
+    for host, address in _list_addresses(region).items():
+        if all_modes.get(host).mode == modes.OFF and file.find(host) is None:
+            continue
+        if host in region.hosts:
+            fix = f"[ha] check_ports, the firewalls, or the host's `check` in {_FILE}"
+            report.check(f"second check of {host}", fix, partial(_check_response, fencing, host, address))
+        devices: list[Program] = []
+        report.check(f"fence devices of {host}", _FILE, partial(_list_devices, fencing, host, devices))
+        for number, device in enumerate(devices, 1):
+            probe = partial(_check_device, device, is_up=host in region.hosts)
+            report.check(f"fence device {number} of {host}", _FILE, probe)
+
+
+def _list_addresses(region: RegionInfo) -> Mapping[str, str | None]:
+    addresses: dict[str, str | None] = {}
+    for database in region.databases:
+        with database.read() as connection:
+            addresses |= {beat.host: beat.address for beat in host_recoveries.list_heartbeats(connection)}
+    return addresses
+
+
+def _check_file(fencing: FileFencing) -> str:
+    return f"entries: {len(fencing.load().hosts)}"
+
+
+def _check_response(fencing: FileFencing, host: str, address: str | None) -> str:
+    if response := fencing.check(host, address):
+        return response
+    raise CheckFailed("The host is up, but does not respond. It could be fenced when only its agent has failed.")
+
+
+def _list_devices(fencing: FileFencing, host: str, devices: list[Program]) -> str:
+    devices += fencing.list_devices(host)
+    if not devices:
+        raise CheckWarning("It has none, so an operator has to confirm that it is off.")
+    return ", ".join(device.name for device in devices)
+
+
+def _check_device(device: Program, *, is_up: bool) -> str:
+    status = device.get_status()
+    if status is None:
+        raise CheckWarning(f"{device.name} is executable, but was not run.", f"its status_command in {_FILE}")
+    if status == "off" and is_up:
+        raise CheckFailed(f"{device.name} reports that the host is off, but it is up: this is another host's device.")
+    return f"{device.name}: {status}"
