@@ -22,15 +22,14 @@ def main() -> int:
     parser.add_argument("--lost-answers", type=float, default=0.0, help="share of HTTP answers that get lost")
     parser.add_argument("--log", action="store_true", help="print the log")
     parser.add_argument("--known-faults", action="store_true", help="put each back, and say which seed finds it")
+    parser.add_argument("--host-failures", action="store_true", help="let hosts fail, with high availability")
     asked = parser.parse_args()
     logging.disable(logging.NOTSET if asked.log else logging.CRITICAL)
     if asked.log:
         logging.basicConfig(level=logging.INFO, format="%(threadName)s %(name)s %(message)s", stream=sys.stdout)
 
-    from tests.sim import (
-        known_faults,  # with all of the product, of which nothing may come after `install`
-        threading_primitives,  # with all of the product, of which nothing may come after `install`
-    )
+    # These import all of the product, of which nothing may come after `install`.
+    from tests.sim import host_failures, known_faults, threading_primitives
 
     assert known_faults.FAULTS
     threading_primitives.install()
@@ -38,15 +37,21 @@ def main() -> int:
     if asked.known_faults:
         return _find_known(seeds)
     failed = sum(not _run(seed, asked) for seed in seeds)
+    if asked.host_failures:
+        print("Seen:", ", ".join(f"{name} {count}" for name, count in sorted(host_failures.seen.items())))
     print(f"{failed} of {len(seeds)} seeds failed")
     return 1 if failed else 0
 
 
 def _run(seed: int, asked: argparse.Namespace) -> bool:
     """Whether all is well."""
+    from tests.sim import host_failures
     from tests.sim.run import simulate
 
-    outcome = simulate(seed, is_traced=asked.trace, lost_answers=asked.lost_answers)
+    if asked.host_failures:
+        outcome = host_failures.simulate(seed, is_traced=asked.trace)
+    else:
+        outcome = simulate(seed, is_traced=asked.trace, lost_answers=asked.lost_answers)
     if asked.trace:
         print(*outcome.turns.trace, sep="\n")
     if asked.trace or asked.seed is not None:
@@ -55,6 +60,7 @@ def _run(seed: int, asked: argparse.Namespace) -> bool:
     if outcome.error is not None:
         traceback.print_exception(outcome.error, file=sys.stdout)
         options = f" --lost-answers {asked.lost_answers}" if asked.lost_answers else ""
+        options += " --host-failures" if asked.host_failures else ""
         print(f"This repeats it: python -m tests.sim --seed {seed}{options}", flush=True)
     return outcome.error is None
 

@@ -266,7 +266,9 @@ class SimulatedCloud(Cloud):
     def _begin_scheduler(self) -> None:
         scheduler = Scheduler(self._new_context().cells, self.placement, SchedulerSettings())
         decide, note = scheduler.select_destinations, scheduler.hosts_changed
-        self.bus.serve("scheduler", {"select_destinations": decide, "hosts_changed": note})
+        self.bus.serve(
+            "scheduler", {"select_destinations": decide, "hosts_changed": note, "plan_moves": scheduler.plan_moves}
+        )
 
     def _begin_agent(self) -> None:
         settings = AgentSettings(periodic_enable=False)
@@ -280,7 +282,13 @@ class SimulatedCloud(Cloud):
             api, WORKFLOWS, ServerRecorder(), me=name, pool=pool, on_events=cache.handle_events, settings=settings
         )
         reports = AgentReports(
-            api.cells.database(self.cell1), api.cells.api, self.cell1, self.bus, NewHostPolicy(), conductor.on_heartbeat
+            api.cells.database(self.cell1),
+            api.cells.api,
+            self.cell1,
+            self.bus,
+            NewHostPolicy(),
+            conductor.on_heartbeat,
+            resume_guests=self.settings.resume_guests_state_on_host_boot,
         )
         conductor.start(self.bus, reports.handlers())
         self.loops.append(ReconcilerLoop(api))

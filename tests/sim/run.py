@@ -56,14 +56,18 @@ class Outcome:
 
 def simulate(seed: int, *, is_traced: bool = False, lost_answers: float = 0.0) -> Outcome:
     """Run a seed."""
-    plan = build_plan(seed, lost_answers)
+    return run_seed(build_plan(seed, lost_answers), _run, is_traced=is_traced)
+
+
+def run_seed(plan, run, *, is_traced: bool) -> Outcome:
+    """Call `run(turns, plan, folder, journal)` as the first thread of a simulation."""
     folder = restored()
-    turns = ThreadScheduler(seed, restless=plan.restless, is_traced=is_traced)
+    turns = ThreadScheduler(plan.seed, restless=plan.restless, is_traced=is_traced)
     found: list[str] = []
     error: BaseException | None = None
     with simulated_clock(turns):
         try:
-            turns.run(partial(_run, turns, plan, folder, found))
+            turns.run(partial(run, turns, plan, folder, found))
         except Exception as raised:
             error = raised
     if error is None and turns.errors:
@@ -79,7 +83,7 @@ def _run(turns: ThreadScheduler, plan: Plan, folder: Path, found: list[str]) -> 
         turns.sleep(0.5)
         cloud.own_volumes = frozenset(volume(cloud) for _ in range(2))
         users = Users(cloud, plan.seed)
-        _wait_for_workflows(cloud)
+        wait_for_workflows(cloud)
         schedule_faults(cloud, plan)
         for worker in [turns.start("user", partial(users.behave, requests), OUTSIDE) for requests in plan.users]:
             worker.join()
@@ -97,12 +101,12 @@ def _settle(cloud: SimulatedCloud, plan: Plan) -> None:
     cloud.troubles = FaultRates()
     for name in ("api", "scheduler", *plan.conductors, "agent"):
         cloud.start(name)
-    _wait_for_workflows(cloud)
+    wait_for_workflows(cloud)
     for server in _left_reset(cloud):
         request_action(cloud, server, "reboot-hard")
-    _wait_for_workflows(cloud)
+    wait_for_workflows(cloud)
     _reconcile(cloud)
-    _wait_for_workflows(cloud)
+    wait_for_workflows(cloud)
     _forget_late_events(cloud)
 
 
@@ -128,7 +132,7 @@ def _forget_late_events(cloud: SimulatedCloud) -> None:
             connection.execute(cell_schema.workflow_events.delete())
 
 
-def _wait_for_workflows(cloud: SimulatedCloud) -> None:
+def wait_for_workflows(cloud: SimulatedCloud) -> None:
     end = cloud.turns.seconds + REST_S
     while live := live_rows(cloud.api):
         assert cloud.turns.seconds < end, f"these workflows do not end: {live}"
