@@ -21,7 +21,7 @@ OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guest
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-resources openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \
-	openstack-keys openstack-ceph openstack-cloud-init openstack-kolla
+	openstack-keys openstack-ceph openstack-fencing openstack-cloud-init openstack-kolla
 TAKEOVER_PARTS := takeover-hosts takeover-fake takeover-releases
 # The contract tests of what only users ask of the services
 RESOURCE_TESTS := $(addprefix tests/contract/clients/test_,identity_resources.py image_actions.py network_api.py volume_types.py)
@@ -30,10 +30,11 @@ SHARE_TESTS := tests/contract/clients/test_shares.py tests/openstack/test_shares
 ACCELERATOR_TESTS := tests/contract/clients/test_accelerators.py tests/openstack/test_accelerators.py
 CEPH_TESTS := tests/openstack/test_ceph_disks.py tests/openstack/test_host_upgrade.py
 KEY_TESTS := $(addprefix tests/openstack/test_,encrypted_volumes.py encrypted_tpms.py signed_images.py)
-NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_kolla.py tests/openstack/test_cloud_init.py)
+NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS) $(KEY_TESTS) $(CEPH_TESTS) tests/openstack/test_kolla.py tests/openstack/test_cloud_init.py \
+	tests/openstack/test_high_availability.py)
 # Each of these keeps about one core busy. The longest is first.
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
-FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow mysqlclient browser-full proofs random-seeds coverage simulate chaos chaos-services attacks growth \
+FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow mysqlclient browser-full proofs random-seeds coverage simulate host-failures chaos chaos-services attacks growth \
 	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
 	$(TAKEOVER_PARTS) $(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
@@ -142,6 +143,9 @@ openstack-accelerators: $(VENV)/.volumes  ## Add Cyborg to the cloud, and test i
 openstack-ceph: $(VENV)/.volumes  ## Give Glance a store in Ceph, and test local disks there and the upgrade of a host
 	$(CLOUD) run +rbd $(PYTEST) --tier full $(CEPH_TESTS) $(ARGS)
 
+openstack-fencing: $(VENV)/.volumes  ## Fence a host that is cut off, and recover its guests from Ceph
+	$(CLOUD) run +rbd +fencing $(PYTEST) --tier full tests/openstack/test_high_availability.py $(ARGS)
+
 openstack-cloud-init: $(VENV)/.volumes build/debian-image/disk  ## Boot Debian with cloud-init, from metadata and from a config drive
 	$(CLOUD) run $(PYTEST) --tier full tests/openstack/test_cloud_init.py $(ARGS)
 
@@ -186,6 +190,9 @@ coverage: $(VENV)/.dev  ## Report the branch coverage of the first tier, also in
 
 simulate: $(VENV)/.dev  ## Simulate clouds in which a seed decides the order of events (SEEDS=10000, ARGS="--first 20000")
 	$(VENV)/bin/python -m tests.sim --first 100 --seeds $(SEEDS) $(ARGS)
+
+host-failures: $(VENV)/.dev  ## Simulate the failure and recovery of hosts with 1,000 seeds (others with ARGS="--first 5000 --seeds 20")
+	$(VENV)/bin/python -m tests.sim --host-failures --seeds 1000 $(ARGS)
 
 chaos: $(VENV)/.dev  ## Kill the one process of a cloud 500 times, with a random seed (ARGS="--kills 20 --seed 7")
 	$(VENV)/bin/python -m tests.chaos $(ARGS)

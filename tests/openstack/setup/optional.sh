@@ -55,3 +55,5 @@ up_cyborg() (
     done
     ready Cyborg
 )
+
+up_fencing() { :; } # only packages: the tests start their own BMC

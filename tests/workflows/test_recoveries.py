@@ -1,0 +1,96 @@
+"""The evacuation of a fenced host: priorities, limits, servers in a task, lost disks, and the host's return."""
+
+from dataclasses import replace
+
+import pytest
+
+from kilonova.compute.ha import modes, recoveries
+from kilonova.core.context import Context
+from kilonova.db.queries import migrations
+from kilonova.workflows.moves.recovery import MAX_ATTEMPTS
+from tests.workflows.invariants import get_live_servers
+from tests.workflows.live_migration_scenarios import HOST, on_host
+from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover
+from tests.workflows.scenarios import request_action, rescue
+
+ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
+
+
+def describe(cloud, servers):
+    """Return the vm_state of each server, and whether it has left the host."""
+    live = get_live_servers(cloud)
+    return [(live[server][1].vm_state, live[server][1].host != HOST) for server in servers]
+
+
+def leave_room(cloud, hosts):
+    """Leave room for one server of flavor 2 on each of so many other hosts, and for none on the rest."""
+    for index, host in enumerate(cloud.driver.hosts()[1:]):
+        uuid = cloud.driver.identity(host).uuid
+        inventory, generation = cloud.placement.get_inventory(uuid)
+        inventory["MEMORY_MB"]["reserved"] = inventory["MEMORY_MB"]["total"] - (3000 if index < hosts else 1)
+        cloud.placement.set_inventory(uuid, inventory, generation)
+
+
+def test_the_highest_priority_gets_the_last_room_and_the_others_are_named(cloud):
+    low, high = (
+        on_host(cloud, flavor_ref="2", networks="none", metadata=REBUILD | {"kilonova:ha_priority": priority})[0]
+        for priority in ("10", "90")
+    )
+    leave_room(cloud, 1)
+    recover(cloud)
+    cloud.run()
+    progress = get_progress(cloud)
+    assert (progress.recovery.status, describe(cloud, (high, low))) == (
+        "incomplete",
+        [("active", True), ("error", False)],
+    )
+    left = progress.servers[1]
+    assert (left.server, left.status, left.attempts, left.reason[:13]) == (low, "stays", MAX_ATTEMPTS, "No valid host")
+
+
+@pytest.mark.parametrize("limit", ["max_evacuations_per_host", "max_evacuations"])
+def test_evacuations_are_limited_and_can_be_cancelled(cloud, limit):
+    on_host(cloud, 3, networks="none", metadata=REBUILD)
+    cloud.settings = replace(cloud.settings, **{limit: 2})
+    cloud.kill(whole=True)
+    recover(cloud)
+    cloud.run(until=lambda: get_progress(cloud).servers)
+    assert [member.status for member in get_progress(cloud).servers] == ["moving", "moving", "waiting"]
+    recoveries.give_order(cloud.api, ADMIN, HOST, "cancel")
+    cloud.run()
+    progress = get_progress(cloud)
+    assert [progress.recovery.status, *(member.status for member in progress.servers)] == [
+        "cancelled",
+        "moved",
+        "moved",
+        "stays",
+    ]
+
+
+def test_a_server_ends_in_the_state_that_its_interrupted_task_was_to_reach(cloud):
+    starting, stopping, rescued = servers = on_host(cloud, 3, networks="none", metadata=REBUILD)
+    request_action(cloud, starting, "os-stop")
+    rescue(cloud, rescued)
+    cloud.run()
+    cloud.process.agent._stop_serving()  # it still sends heartbeats
+    request_action(cloud, starting, "os-start")
+    request_action(cloud, stopping, "os-stop")
+    cloud.work()
+    recover(cloud)
+    cloud.run(until=lambda: get_progress(cloud).servers)
+    cloud.stop_agent()
+    cloud.start_agent()
+    cloud.run()
+    assert describe(cloud, servers) == [("active", True), ("stopped", True), ("stopped", True)]
+
+
+def test_a_server_is_not_rebuilt_empty_if_the_storage_is_wrongly_declared_as_shared(cloud):
+    (server,) = on_host(cloud, networks="none")
+    modes.set_mode(cloud.api, ADMIN, "host", HOST, modes.RECOVER, shared_storage=True)
+    recover(cloud)
+    cloud.run()
+    (member,) = get_progress(cloud).servers
+    assert (member.status, "does not have the server's files" in member.reason) == ("stays", True), member
+    assert [host for host in cloud.driver.hosts() if cloud.guests_on(host)] == [HOST]
+    with cloud.files["cell1"].read() as connection:
+        assert migrations.list_hosts_to_clean(connection, server) == [], "its disks stay on the host"
