@@ -1,4 +1,4 @@
-# The fence devices of the compute hosts: [ha] fencing_file of the conductors. See docs/admin/high-availability.md.
+# The fence devices of the compute hosts: [ha] fencing_file of the conductors. See docs/admin/host-failures.md.
 hosts:
   - name: compute1
     check: [192.0.2.11, 198.51.100.11]  # its management and storage addresses

@@ -104,6 +104,9 @@ def test_doctor_checks_each_fence_device_and_switches_nothing_off(tmp_path, off_
         (tmp_path / "wrong.yaml").write_text(FILE.replace(old, new))
         checks = doctor(tmp_path, [ETC / "kilonova.conf"], f"[ha]\nfencing_file = {tmp_path}/wrong.yaml")
         assert text in checks["fence device 2 of host2"]["details"]
+    (tmp_path / "wrong.yaml").write_text(FILE.replace("host2", "hots2"))
+    checks = doctor(tmp_path, [ETC / "kilonova.conf"], f"[ha]\nfencing_file = {tmp_path}/wrong.yaml")
+    assert faults(checks) == {"fencing file": "warning", "fence devices of host2": "warning"}
 
 
 def test_a_killed_agent_fences_nothing(project, off_file):

@@ -35,7 +35,7 @@ def main() -> int:
     threading_primitives.install()
     seeds = [asked.seed] if asked.seed is not None else range(asked.first, asked.first + asked.seeds)
     if asked.known_faults:
-        return _find_known(seeds)
+        return _find_known(seeds, of_host_failures=asked.host_failures)
     failed = sum(not _run(seed, asked) for seed in seeds)
     if asked.host_failures:
         print("Seen:", ", ".join(f"{name} {count}" for name, count in sorted(host_failures.seen.items())))
@@ -65,12 +65,12 @@ def _run(seed: int, asked: argparse.Namespace) -> bool:
     return outcome.error is None
 
 
-def _find_known(seeds: Sequence[int]) -> int:
-    from tests.sim.known_faults import FAULTS, inject_bug
-    from tests.sim.run import simulate
+def _find_known(seeds: Sequence[int], *, of_host_failures: bool) -> int:
+    from tests.sim import host_failures, run
+    from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, inject_bug
 
-    missed = 0
-    for name in FAULTS:
+    missed, simulate = 0, (host_failures if of_host_failures else run).simulate
+    for name in HOST_FAILURE_FAULTS if of_host_failures else FAULTS:
         with inject_bug(name):
             found = next(((seed, error) for seed in seeds if (error := simulate(seed).error) is not None), None)
         missed += found is None

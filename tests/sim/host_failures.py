@@ -206,6 +206,8 @@ def _disturb(cloud, conductor, fault, seconds):
     else:
         cloud.kill(conductor)
     cloud.turns.sleep(seconds)
+    while cloud.database_down:  # it would exit, and be started again
+        cloud.turns.sleep(1)
     cloud.start(conductor)
 
 

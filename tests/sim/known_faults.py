@@ -6,13 +6,16 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, Final
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
+from kilonova.agent.evacuated_guests import EvacuatedGuests
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers import action_start, actions, volume_attachments
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.core import ids
+from kilonova.conductor.ha.attempt import Attempt
+from kilonova.conductor.ha.silence import Silence
+from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
@@ -82,6 +85,14 @@ def _forget_allocation(step: Step) -> Step:
     return dataclasses.replace(step, undo=undo)
 
 
+def _ignore(*_arguments: Any) -> None:
+    return None
+
+
+def _trust_silence(attempt: Attempt) -> None:
+    attempt.checked_at = clock.monotonic()
+
+
 _FORGETFUL: Final = [_changed(workflow, _forget_allocation) for workflow in WORKFLOWS]
 
 FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
@@ -92,10 +103,16 @@ FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
     "a delete does not cancel a power action": lambda: patch.object(action_start, "cancel_workflows", _override_some),
     "an undo forgets an allocation": lambda: patch.object(cloud, "WORKFLOWS", _FORGETFUL),
 }
+HOST_FAILURE_FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
+    "an agent runs the commands that waited in the broker": lambda: patch.object(EvacuatedGuests, "check", _ignore),
+    "a silent host is not checked": lambda: patch.object(Attempt, "_require_no_response", _trust_silence),
+    "the hosts of a rack are fenced": lambda: patch.object(Silence, "find_outage", _ignore),
+    "a host is evacuated without fencing": lambda: patch.object(Attempt, "_fence", lambda _: Mock()),
+}
 
 
 @contextmanager
 def inject_bug(name: str) -> Iterator[None]:
     """Patch the named bug into the product during the block."""
-    with FAULTS[name]():
+    with (FAULTS | HOST_FAILURE_FAULTS)[name]():
         yield

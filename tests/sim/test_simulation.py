@@ -73,3 +73,14 @@ def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() 
 def test_the_simulation_finds_each_known_fault_that_is_put_in() -> None:
     """The rarest one needs some hundred simulations."""
     assert "no seed finds it" not in run("--known-faults", "--seeds", "400")
+
+
+@pytest.mark.integration
+def test_no_server_runs_twice_when_hosts_fail():
+    """`make host-failures` runs 1,000 seeds."""
+    assert "0 of 3 seeds failed" in run("--host-failures", "--seeds", 3)
+
+
+@pytest.mark.full
+def test_the_simulation_of_host_failures_finds_each_known_fault_that_is_put_in():
+    assert "no seed finds it" not in run("--host-failures", "--known-faults", "--seeds", 200)

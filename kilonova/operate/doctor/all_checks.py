@@ -37,8 +37,8 @@ def run_checks(report: Report, conf: Any, placement: Any, boot: boot_test.BootOp
         clients = endpoints.check(report, conf, service_users, logged_in, used)
         if region and "neutron" in clients:
             network.check(report, conf, clients["neutron"], region.hosts)
-        if region:
-            fencing.check(report, conf, region)
+        if region and region.api:
+            fencing.check(report, conf, region.api, region)
         if boot is None:
             return
         if region is None:

@@ -5,7 +5,7 @@ No device is told to switch anything off.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -13,19 +13,21 @@ from kilonova.clients.fencing import FileFencing, Program
 from kilonova.compute.ha import modes
 from kilonova.conf.settings import read_settings
 from kilonova.db.queries import host_recoveries
-from kilonova.operate.doctor.cells import RegionInfo
+from kilonova.operate.doctor.cells import RegionInfo, format_names
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
+from kilonova.sql.engine import Database
 
 _FILE: Final = "[ha] fencing_file"
 
 
-def check(report: Report, conf: Any, region: RegionInfo) -> None:
+def check(report: Report, conf: Any, api: Database, region: RegionInfo) -> None:
     """Check each host that has high availability, or an entry in the file. Without either, nothing is reported."""
     fencing = read_settings(FileFencing, conf, fence_timeout=min(conf.ha.fence_timeout, 0.9 * report.seconds))
-    if region.api is None or (fencing.path and not report.check("fencing file", _FILE, partial(_check_file, fencing))):
+    addresses = _list_addresses(region)
+    if fencing.path and not report.check("fencing file", _FILE, partial(_check_file, fencing, addresses)):
         return
-    all_modes, file = modes.load(region.api), fencing.load()
-    for host, address in _list_addresses(region).items():
+    all_modes, file = modes.load(api), fencing.load()
+    for host, address in addresses.items():
         if all_modes.get(host).mode == modes.OFF and file.find(host) is None:
             continue
         if host in region.hosts:
@@ -46,8 +48,12 @@ def _list_addresses(region: RegionInfo) -> Mapping[str, str | None]:
     return addresses
 
 
-def _check_file(fencing: FileFencing) -> str:
-    return f"entries: {len(fencing.load().hosts)}"
+def _check_file(fencing: FileFencing, hosts: Collection[str]) -> str:
+    file = fencing.load()
+    used = {entry.name for entry in map(file.find, hosts) if entry is not None}
+    if unused := [entry.name for entry in file.hosts if entry.name not in used]:
+        raise CheckWarning(f"These entries apply to no host: {format_names(unused)}.")
+    return f"entries: {len(file.hosts)}"
 
 
 def _check_response(fencing: FileFencing, host: str, address: str | None) -> str:
