@@ -8,8 +8,10 @@ from kilonova.compute.ha import modes, recoveries
 from kilonova.core.context import Context
 from kilonova.db.queries import migrations
 from kilonova.workflows.moves.recovery import MAX_ATTEMPTS
-from tests.workflows.invariants import get_live_servers
+from tests.workflows import move_requests
+from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.live_migration_scenarios import HOST, on_host
+from tests.workflows.live_migration_settings import OTHER
 from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover
 from tests.workflows.scenarios import request_action, rescue
 
@@ -94,3 +96,21 @@ def test_a_server_is_not_rebuilt_empty_if_the_storage_is_wrongly_declared_as_sha
     assert [host for host in cloud.driver.hosts() if cloud.guests_on(host)] == [HOST]
     with cloud.files["cell1"].read() as connection:
         assert migrations.list_hosts_to_clean(connection, server) == [], "its disks stay on the host"
+
+
+def test_a_server_that_awaits_the_confirmation_of_its_resize_is_recovered_and_confirmed(cloud):
+    (server,) = on_host(cloud, host=OTHER, networks="none", metadata=REBUILD)
+    for host in cloud.driver.hosts()[2:]:
+        move_requests.force_down(cloud, host)
+    move_requests.migrate(cloud, server)
+    cloud.run()
+    for host in cloud.driver.hosts()[2:]:
+        move_requests.force_down(cloud, host, down=False)
+    assert describe(cloud, [server]) == [("resized", False)]
+    recover(cloud)
+    cloud.run()
+    assert (get_progress(cloud).recovery.status, describe(cloud, [server])) == ("done", [("active", True)])
+    cloud.rounds.run("migrations")
+    cloud.run()
+    assert [host for host in cloud.driver.hosts() if cloud.guests_on(host)] == [get_live_servers(cloud)[server][1].host]
+    assert_stable(cloud)
