@@ -58,6 +58,8 @@ def test_each_scheduler_follows_the_load_and_rejects_hosts_without_metrics(datab
         wait_until_both_choose("node1-0002")  # the guest adds 25 percent
         people.demo.ok("POST", f"/servers/{server}/action", {"pause": None})  # changes only the metrics
         wait_until_both_choose("node1-0003")
-        explained = people.admin.get(f"/decisions/{server}?host=node2-0001", service=SERVICE)["decision"]
+        path = f"/decisions/{server}?host=node2-0001"
+        wait_until(lambda: people.admin.status("GET", path, service=SERVICE) == 200)  # a thread stores decisions
+        explained = people.admin.get(path, service=SERVICE)["decision"]
         assert "does not report the metrics cpu.percent" in str(explained["fate"])
         clear(people)
