@@ -9,6 +9,10 @@ from tests.differential.suites import RESPONSE_SUITES, get_cases
 
 pytestmark = pytest.mark.integration
 
+SAMPLE = ("protocol", "aliases-and-removed", "keys-and-groups", "server-devices", "sequences")
+"""The suites that every change must pass. The others are in the full tier."""
+SUITES = [pytest.param(suite, marks=() if suite in SAMPLE else pytest.mark.full) for suite in RESPONSE_SUITES]
+
 
 @pytest.fixture(scope="module")
 def replay_suite(cloud_databases, tmp_path_factory):
@@ -24,12 +28,13 @@ def replay_suite(cloud_databases, tmp_path_factory):
         yield get_differences
 
 
-@pytest.mark.parametrize("suite", RESPONSE_SUITES)
+@pytest.mark.parametrize("suite", SUITES)
 def test_no_difference_is_unlisted(replay_suite, suite):
     unlisted = find_unlisted(replay_suite(suite))
     assert not unlisted, f"{len(unlisted)} unlisted differences:\n" + "\n".join(map(str, unlisted[:40]))
 
 
+@pytest.mark.full
 def test_each_listed_difference_still_occurs(replay_suite):
     differences = [found for suite in RESPONSE_SUITES for found in replay_suite(suite)]
     assert [known for known in KNOWN if not any(map(known.matches, differences))] == []
