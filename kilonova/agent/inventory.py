@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from kilonova import __version__
 from kilonova.agent import hardware, mdev_claims
 from kilonova.agent.claims import NO_FREE_RESOURCES, FreeResources
 from kilonova.agent.hardware import get_cpu_sets
@@ -256,7 +257,8 @@ def build_host_report(
         running_vms=usage.guests,
         disk_available_least=state.free_disk_gb,
         supported_instances=identity.supported_instances,
-        stats={"num_instances": usage.guests} | ({"booted_at": identity.booted_at} if identity.booted_at else {}),
+        stats={"num_instances": usage.guests, "kilonova_release": __version__}
+        | ({"booted_at": identity.booted_at} if identity.booted_at else {}),
         cpu_allocation_ratio=settings.cpu_allocation_ratio or settings.initial_cpu_allocation_ratio,
         ram_allocation_ratio=settings.ram_allocation_ratio or settings.initial_ram_allocation_ratio,
         disk_allocation_ratio=settings.disk_allocation_ratio or settings.initial_disk_allocation_ratio,

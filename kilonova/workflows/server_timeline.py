@@ -100,15 +100,17 @@ def _add_workflow(action: ActionTimeline, row: journal_history.WorkflowRecord) -
     if row.state not in journal_statements.ENDED:
         action.result, action.end = RUNNING, now_ms()
         if log.since and not log.end:
-            action.periods.append(state_machine.build_period(log, _get_step_name(row), RUNNING, action.end))
+            action.periods.append(
+                state_machine.build_period(log, get_step_name(row.name, row.step), RUNNING, action.end)
+            )
     elif log.failure is not None:
         action.result = "cancelled" if log.failure.code == state_machine.CANCELLED else "failed"
         action.error = log.failure.text
 
 
-def _get_step_name(row: journal_history.WorkflowRecord) -> str:
-    """Return the name of the current step, or the workflow's name if the workflow is from another release."""
+def get_step_name(name: str, step: int) -> str:
+    """Return the name of a workflow's step by its index, or the workflow's own name if it is of another release."""
     from kilonova.workflows.catalogue import WORKFLOWS  # it imports this module, like all of the package
 
-    steps = next((state_machine.flatten(workflow).steps for workflow in WORKFLOWS if workflow.name == row.name), ())
-    return steps[row.step].name if 0 <= row.step < len(steps) else row.name
+    steps = next((state_machine.flatten(workflow).steps for workflow in WORKFLOWS if workflow.name == name), ())
+    return steps[step].name if 0 <= step < len(steps) else name

@@ -1,11 +1,12 @@
-"""/map, /problems: zones, hosts and their servers in one document, and a summary of failures."""
+"""/map, /problems, /status: zones, hosts and their servers, a summary of failures, and the status of services."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
+from kilonova.api.scheduler import workflow_waits
 from kilonova.api.scheduler.request_types import SchedulerRequest
-from kilonova.compute import cloud_overview
+from kilonova.compute import cloud_overview, cloud_status
 from kilonova.http.fields import Int, Param, Query, Str
 from kilonova.http.operation import Op
 
@@ -28,6 +29,11 @@ def show_problems(req: SchedulerRequest) -> dict[str, Any]:
     return {"problems": cloud_overview.read_problems(req.api)}
 
 
+def show_status(req: SchedulerRequest) -> dict[str, Any]:
+    """Show the cells, the services with their versions, hosts that are down or disabled, and waiting workflows."""
+    return {"status": cloud_status.read(req.api, workflow_waits.describe)}
+
+
 def _parse_selection(query: dict[str, Any]) -> cloud_overview.HostSelection:
     hosts = query.get("hosts", "").split(",")
     return cloud_overview.HostSelection(
@@ -38,4 +44,5 @@ def _parse_selection(query: dict[str, Any]) -> cloud_overview.HostSelection:
 OPS: Final = (
     Op("GET", "/map", show, policy="scheduler:map", query=_QUERY),
     Op("GET", "/problems", show_problems, policy="scheduler:problems"),
+    Op("GET", "/status", show_status, policy="scheduler:status"),
 )

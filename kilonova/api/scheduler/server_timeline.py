@@ -20,7 +20,7 @@ from kilonova.workflows.engine.step import COMMAND, ENDED
 from kilonova.workflows.engine.timeline import POLLING, Activity, Period
 from kilonova.workflows.server_timeline import RUNNING, ActionTimeline, to_milliseconds
 
-_WAIT_LABELS: Final = {
+WAIT_LABELS: Final = {
     COMMAND: "the host",
     ENDED: "another action",
     POLLING: "a service",
@@ -105,7 +105,7 @@ def _iter_step_entries(period: Period, origin: int, internals: bool) -> Iterator
     part = replace(step, result="done", text=None)
     for (event, since), (following, until) in pairwise((*activity.waits, ("", period.start + period.milliseconds))):
         if (seconds := (until - since) / 1000) >= _MIN_WAIT_S:
-            name, start = f"wait for {_WAIT_LABELS.get(event, event)}", (since - origin) / 1000
+            name, start = f"wait for {WAIT_LABELS.get(event, event)}", (since - origin) / 1000
             result = RUNNING if period.result == RUNNING and not following else "done"
             yield replace(part, kind="wait", name=name, start=start, seconds=seconds, result=result)
     for name, spent in activity.phases.items():  # agents report how long a phase took, not when it began

@@ -1,33 +1,92 @@
-"""`kilonova status`: prints the state, the URL and the problems of the cloud in a state directory.
+"""`kilonova status`: prints the status of the cloud in a state directory, or of the cloud that credentials name.
 
-Exit code 0 if the cloud is ready, even with problems, 3 if it is stopped, 1 otherwise.
+For a state directory, the exit code is 0 if the cloud is ready, even with problems, 3 if it is stopped, 1 otherwise.
+With credentials, it is 0 without problems, 4 with problems, and 1 if the API gives no status.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
+import math
+import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from kilonova.cmd.support import cloud_problems, qemu_guests, state_dir
+from kilonova.cmd.support import (
+    api_clients,
+    cloud_problems,
+    credentials,
+    deployment_status,
+    pending_findings,
+    qemu_guests,
+    state_dir,
+    table_output,
+)
 from kilonova.cmd.support.cloud_process import CloudProcess, read_state
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_printable
 
 _LISTS = ("forwards", "problems")
+_EXIT_PROBLEMS = 4
+_FINDINGS_TIMEOUT = 20.0  # seconds
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova status` to its argument parser."""
-    state_dir.configure(parser)
-    parser.add_argument(
-        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
-    )
+    api_clients.add_cloud_options(parser, "the OS_* variables, unless they name the cloud of the state directory")
+    table_output.add_format_option(parser)
+    text = f"how long the reconcilers may look for findings; 0 skips them (default: {_FINDINGS_TIMEOUT:g})"
+    parser.add_argument("--findings-timeout", type=_parse_seconds, metavar="SECONDS", help=text)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the cloud's state and return the matching exit code."""
+    """Print the cloud's status and return the matching exit code."""
+    has_api_options = arguments.os_cloud or arguments.region or arguments.findings_timeout is not None
+    if has_api_options or (arguments.state_dir is None and _is_other_cloud_selected()):
+        return _show_deployment(arguments)
+    return _show_state_dir(arguments)
+
+
+def _parse_seconds(text: str) -> float:
+    with suppress(ValueError):
+        if 0 <= (seconds := float(text)) < math.inf:
+            return seconds
+    raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds from 0")
+
+
+def _is_other_cloud_selected() -> bool:
+    """Return whether the OS_* variables name a cloud other than that of the default state directory."""
+    cloud, auth_url = os.environ.get("OS_CLOUD"), os.environ.get("OS_AUTH_URL")
+    if not cloud and not auth_url:
+        return False
+    try:
+        entry = credentials.read_entry(state_dir.get_default_path(), cloud or credentials.ADMIN)
+    except KilonovaError:
+        return True
+    return not cloud and entry["auth"].get("auth_url") != auth_url
+
+
+def _show_deployment(arguments: argparse.Namespace) -> int:
+    client = api_clients.create_scheduler_client(arguments)
+    status = api_clients.call(client, "GET", "/status")["status"]
+    timeout = _FINDINGS_TIMEOUT if arguments.findings_timeout is None else arguments.findings_timeout
+    if not timeout:
+        status |= {"findings": None, "findings_error": None}
+    elif not status["cells"][0]["conductors"]:  # those of the API database run the reconcilers
+        status |= {"findings": [], "findings_error": "No conductor runs them."}
+    else:
+        status["findings"], status["findings_error"] = pending_findings.collect(client, timeout)
+    status |= {"notes": deployment_status.list_notes(status), "problems": deployment_status.list_problems(status)}
+    if arguments.format == "json":
+        print(json.dumps(status, indent=2))
+    else:
+        deployment_status.print_tables(status)
+    return _EXIT_PROBLEMS if status["problems"] else 0
+
+
+def _show_state_dir(arguments: argparse.Namespace) -> int:
     path = state_dir.get_path(arguments)
     cloud = read_state(path)
     facts = {
@@ -60,8 +119,6 @@ def _list_port_forwards(path: Path) -> list[dict[str, Any]]:
 
 
 def _get_server_names(path: Path) -> dict[str, str]:
-    from kilonova.cmd.support import api_clients
-
     try:
         compute = api_clients.create_compute_client(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
         return {server["id"]: server["name"] for server in compute.call("GET", "/servers?all_tenants=1")["servers"]}

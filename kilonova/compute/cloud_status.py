@@ -1,0 +1,135 @@
+"""The status of a cloud for `kilonova status`: cells, services, hosts that need attention, and waiting workflows.
+
+It is read from the databases alone, so it needs neither a conductor nor the broker.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import Any, Final
+
+from kilonova import __version__
+from kilonova.cells.cell_databases import API, CELL0, Cells
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_cell
+from kilonova.core import clock, liveness
+from kilonova.db.queries import cloud_overview, cloud_status, journal, services
+from kilonova.db.queries.hosts import COMPUTE
+from kilonova.db.queries.services import Service
+from kilonova.sql.connection import Connection
+
+Doc = dict[str, Any]
+WaitingWorkflow = cloud_status.WaitingWorkflow
+DescribeWait = Callable[[WaitingWorkflow], Doc]
+
+MAX_HOSTS: Final = 1000  # per cell
+MAX_WORKFLOWS: Final = 100  # per database
+
+
+@dataclass(frozen=True, slots=True)
+class _Reader:
+    """Reads the sections of the status from one database. cell: its label."""
+
+    cell: str
+    now: datetime
+    down_time: float
+    describe_wait: DescribeWait
+
+    def read(self, connection: Connection, name: str) -> dict[str, list[Doc]]:
+        """Return the entries of each section. name: `api`, or a cell's UUID."""
+        tables = journal.API if name == API else journal.CELL
+        count, waiting = cloud_status.list_waiting_workflows(connection, tables, MAX_WORKFLOWS)
+        conductors = cloud_status.list_conductors(connection, tables)
+        return {
+            "cells": [{"name": self.cell, "reachable": True, "conductors": conductors, "waiting_workflows": count}],
+            "workflows": [self._format_workflow(row) for row in waiting],
+            **({} if name in (API, CELL0) else self._read_services(connection)),
+        }
+
+    def _read_services(self, connection: Connection) -> dict[str, list[Doc]]:
+        rows = services.list_services(connection)
+        hosts = [row for row in rows if row.binary == COMPUTE]
+        releases = cloud_status.get_releases(connection)
+        counts = Counter((self._get_state(row), releases.get(row.host), row.version) for row in hosts)
+        return {
+            "services": [self._format_service(row) for row in rows if row.binary != COMPUTE],
+            "agents": [
+                {"cell": self.cell, "state": state, "release": release, "service_version": version, "hosts": number}
+                for (state, release, version), number in counts.items()
+            ],
+            "hosts": list(self._iter_unavailable_hosts(connection, hosts)),
+        }
+
+    def _iter_unavailable_hosts(self, connection: Connection, hosts: Sequence[Service]) -> Iterator[Doc]:
+        """Yield the hosts that are down or disabled; the enabled ones first, because nobody expects them to be."""
+        rows = [row for row in hosts if row.disabled or not row.is_up(self.now, self.down_time)]
+        rows = sorted(rows, key=lambda row: (row.disabled, row.is_up(self.now, self.down_time), row.host))[:MAX_HOSTS]
+        if not rows:
+            return
+        servers = cloud_overview.count_servers_by_host(connection, [row.host for row in rows])
+        batches = cloud_status.get_latest_batches(connection)
+        for row in rows:
+            kind, status = batches.get(row.host, ("", ""))
+            yield {
+                "name": row.host,
+                "cell": self.cell,
+                "state": self._get_state(row),
+                "disabled": row.disabled,
+                "reason": row.disabled_reason,
+                "drain": status if row.disabled and kind.endswith("drain") else None,
+                "servers": servers.get(row.host, 0),
+                "last_heartbeat": clock.iso_z(row.last_seen_up),
+            }
+
+    def _get_state(self, row: Service) -> str:
+        if not row.is_up(self.now, self.down_time):
+            return "forced down" if row.forced_down else "down"
+        return "up" if liveness.is_up(row.last_seen_up, self.now, self.down_time) else "presumed up"
+
+    def _format_service(self, row: Service) -> Doc:
+        return {
+            "binary": row.binary,
+            "host": row.host,
+            "cell": self.cell,
+            "state": self._get_state(row),
+            "service_version": row.version,
+            "last_heartbeat": clock.iso_z(row.last_seen_up),
+        }
+
+    def _format_workflow(self, row: WaitingWorkflow) -> Doc:
+        return {"id": row.id, "name": row.name, "cell": self.cell, "subject": row.subject, **self.describe_wait(row)}
+
+
+def read(api: ApiContext, describe_wait: DescribeWait) -> Doc:
+    """Return the status of the cloud. A cell that is unreachable appears only in `cells`.
+
+    describe_wait: returns the fields that say what a workflow waits for, and since when.
+    """
+    api.cells.refresh()
+    sections: dict[str, list[Doc]] = {"cells": [], "services": [], "agents": [], "hosts": [], "workflows": []}
+    for name in api.cells.names():
+        label = get_database_label(api.cells, name)
+        reader = _Reader(label, clock.utcnow(), api.settings.service_down_time, describe_wait)
+        found: dict[str, list[Doc]] | None
+        if name == API:
+            with api.cells.api.read() as connection:
+                found = reader.read(connection, name)
+        else:
+            found = read_cell(api.cells.cell(name), partial(reader.read, name=name))
+        unreachable = {"name": label, "reachable": False, "conductors": None, "waiting_workflows": None}
+        for section, entries in (found or {"cells": [unreachable]}).items():
+            sections[section] += entries
+    return {"api": {"release": __version__, "service_version": liveness.SERVICE_VERSION}, **sections}
+
+
+def get_database_label(cells: Cells, name: str) -> str:
+    """Return `api` for the API database. For a cell's UUID, return the cell's name, unless it is ambiguous."""
+    if name == API:
+        return API
+    label = cells.cell(name).name
+    is_unique = label != API and sum(cell.name == label for cell in cells.list_all()) == 1
+    return label if label and is_unique else name

@@ -1,0 +1,41 @@
+"""The description of a workflow's wait in `GET /status`."""
+
+from datetime import datetime
+
+import pytest
+
+from kilonova.api.scheduler import workflow_waits
+from kilonova.compute.cloud_status import WaitingWorkflow
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine.state_machine import Checkpoint, Log
+from kilonova.workflows.engine.step import Failure
+
+STARTED = Checkpoint(log=Log(since=1000))
+CHANGED = datetime(1970, 1, 1, 0, 0, 9)
+
+
+def retry_twice():
+    once = state_machine.schedule_retry(STARTED, Failure("ports", "remote", "First error.", 503), 2000, 3000)
+    return state_machine.schedule_retry(once, Failure("ports", "remote", "Second error.", 503), 4000, 5000)
+
+
+@pytest.mark.parametrize(
+    ("checkpoint", "has_conductor", "expected"),
+    [
+        (state_machine.park(STARTED, (("network-vif-plugged", "p"),), 2000), True, ("the network", "02", None)),
+        (state_machine.park(STARTED, (), 2000), True, ("a service", "02", None)),
+        (state_machine.park(STARTED, (), 2000), False, ("a conductor", "09", None)),
+        (retry_twice(), True, ("a retry", "01", "Second error.")),
+        (Checkpoint("held"), False, ("its API request", "09", None)),
+    ],
+)
+def test_a_wait_has_its_cause_and_its_start(checkpoint, has_conductor, expected):
+    log = state_machine.encode(checkpoint.log)
+    row = WaitingWorkflow("w", "build", "s", checkpoint.state, 0, log, CHANGED, CHANGED, has_conductor)
+    found = workflow_waits.describe(row)
+    assert (found["waits_for"], found["since"].removeprefix("1970-01-01T00:00:")[:-1], found["error"]) == expected
+
+
+def test_a_workflow_of_a_newer_release_is_listed():
+    row = WaitingWorkflow("w", "new", "s", "parked", 3, '{"format": 99}', CHANGED, CHANGED, True)
+    assert workflow_waits.describe(row)["waits_for"] == "unknown: a newer release runs it"
