@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from kilonova.agent import metrics
 from kilonova.agent.claims import Claims
 from kilonova.agent.commands import (
     COMMANDS,
@@ -59,9 +60,10 @@ from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import steer_migration
 from kilonova.bus.port_devices import choose_port_devices
-from kilonova.core import clock, seeded_random
+from kilonova.core import clock, readiness, seeded_random
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable
+from kilonova.core.metrics import Sample
 from kilonova.virt.driver import (
     Driver,
     GuestDiagnostics,
@@ -130,7 +132,7 @@ class Agent:
         self._registered = threading.Event()
         self._all_queued = False  # for the tracker
         self._failures = 0
-        self._ask_at = clock.monotonic()
+        self._ask_at = self._acknowledged_at = clock.monotonic()
         self._refresh: set[str] = set()
         self._lock = threading.Lock()
         self._before: Callable[[str, Any], float] = lambda command, request: 0.0
@@ -180,6 +182,20 @@ class Agent:
     def settled(self) -> bool:
         """Whether the resource providers of all hosts are up to date in Placement."""
         return self._all_queued and self._tracker.idle
+
+    def probe_conductor(self, down_time: float) -> str:
+        """Return OK if the hosts are registered and up, otherwise the cause. down_time: as `service_down_time`."""
+        if not self._registered.is_set():
+            return "the hosts are not registered yet"
+        age = clock.monotonic() - self._acknowledged_at
+        return readiness.OK if age <= down_time else f"no heartbeat was acknowledged for {age:.0f} seconds"
+
+    def read_gauges(self) -> Iterable[Sample]:
+        """Return the current values of the agent's gauges. Pass this method to `Meters.watch`."""
+        return (
+            (metrics.HEARTBEAT_AGE, clock.monotonic() - self._acknowledged_at),
+            (metrics.COMMANDS, len(self._dispatcher.list_in_flight())),
+        )
 
     def stop(self) -> None:
         """Stop the agent after its running commands have finished. Guests are not affected."""
@@ -339,6 +355,7 @@ class Agent:
                 self._evacuated.update(reply.evacuated)
             if awaited:
                 self.resume()
+            self._acknowledged_at = clock.monotonic()
             if reply.disabled is not None:
                 self._ask_at = clock.monotonic() + _DISABLED_POLL_INTERVAL
                 self._tracker.set_disabled(self._hosts, reply.disabled)

@@ -47,7 +47,9 @@ class Metric:
     buckets: tuple[float, ...] = ()
 
 
-Reader = Callable[[], Iterable[tuple[Metric, float]]]
+Sample = tuple[Metric, float, *tuple[str, ...]]
+"""The current value of a gauge, followed by its label values."""
+Reader = Callable[[], Iterable[Sample]]
 
 
 class Meters:
@@ -64,6 +66,7 @@ class Meters:
         self._pending: list[tuple[Metric, float, tuple[str, ...]]] = []  # values from before the library's import
         self._setters: dict[tuple[Metric, tuple[str, ...]], Callable[[float], object]] = {}
         self._readers: list[Reader] = []
+        self._sampled: set[tuple[Metric, tuple[str, ...]]] = set()
         self._metrics: dict[Metric, Any] = {}  # the library's objects
         self._application: Any = None
         self._directory = os.environ.get(DIRECTORY, "") if on else ""
@@ -88,9 +91,17 @@ class Meters:
             self._sample()
 
     def watch(self, reader: Reader) -> None:
-        """Register a function that returns values of gauges. It is called at every scrape and must not block."""
+        """Register a function that returns values of gauges. It is called at every scrape and must not block.
+
+        A gauge with labels is absent while the function does not return it, unless processes share their values.
+        """
         if self.on:
             self._readers.append(reader)
+
+    def share(self) -> None:
+        """Write the gauges to the files from which other processes report them, if there are such files."""
+        if self._directory:
+            self._sample()
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         """Serve a scrape request: respond with all metrics in Prometheus' text format."""
@@ -122,10 +133,15 @@ class Meters:
 
     def _sample(self) -> None:
         self._sample_at = clock.monotonic() + _SAMPLE_SECONDS
-        for reader in self._readers:
-            for metric, value in reader():
-                with self._lock:
-                    self._create_setter(metric, ())(value)
+        values = {(sample[0], sample[2:]): sample[1] for reader in self._readers for sample in reader()}
+        with self._lock:
+            for (metric, labels), value in values.items():
+                self._create_setter(metric, labels)(value)
+            for metric, labels in self._sampled - values.keys():
+                if labels and not self._directory:
+                    self._metrics[metric].remove(*labels)
+                    del self._setters[metric, labels]
+            self._sampled = set(values)
 
     def _open(self) -> None:
         """Import prometheus_client, create its metric objects and record the pending values."""

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
+from kilonova.agent import metrics
 from kilonova.agent.image_sources import AgentSources
 from kilonova.agent.persistent_state import load_agent_id
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
-from kilonova.wiring.broker import open_bus
+from kilonova.core import liveness
+from kilonova.core.readiness import OK, UNREACHABLE, Check
+from kilonova.virt.driver import Driver, silent_hosts
+from kilonova.wiring.broker import build_broker_check, open_bus
 from kilonova.wiring.drivers import LIBVIRT, open_driver
 from kilonova.wiring.key_manager import create_key_checks
+from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.service_users import ServiceUsers
 
@@ -51,4 +57,17 @@ def create_agent_service(conf: Any) -> Cloud:
         if conf.compute_driver == LIBVIRT
         else []
     )
-    return create_process([*guards, Part(start, stop)], [])
+    down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
+    checks = (
+        build_broker_check(bus),
+        build_hypervisor_check(driver),
+        Check("conductor", partial(host_agent.probe_conductor, down_time)),
+    )
+    meters = create_meters(conf, metrics.METRICS)
+    meters.watch(host_agent.read_gauges)
+    return create_process([*guards, Part(start, stop)], [], monitor=Monitor(conf, "agent", meters, lambda: checks))
+
+
+def build_hypervisor_check(driver: Driver) -> Check:
+    """Return the check that a driver reaches the hypervisors of all its hosts."""
+    return Check("hypervisor", lambda: UNREACHABLE if silent_hosts(driver) else OK)

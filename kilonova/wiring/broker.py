@@ -1,11 +1,14 @@
-"""Creation of a process's connection to the message broker."""
+"""Creation of a process's connection to the message broker, and its readiness check."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
-from kilonova.bus.interface import Bus
+from kilonova.bus import calls
+from kilonova.bus.interface import BrokerUnavailable, Bus, NoConsumer
 from kilonova.core.errors import Invalid
+from kilonova.core.readiness import OK, UNREACHABLE, Check
 
 
 class RequiredOptionMissing(Invalid):
@@ -26,3 +29,19 @@ def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) ->
     from kilonova.bus.amqp import AmqpBus
 
     return AmqpBus(conf, address, for_clients=for_clients)
+
+
+def build_broker_check(bus: Bus) -> Check:
+    """Return the check that the broker of a bus from `open_bus` accepts messages."""
+    return Check("broker", partial(_probe, bus))
+
+
+def _probe(bus: Bus) -> str:
+    """Send a message to an agent that does not exist. A broker that works returns it as undeliverable."""
+    try:
+        bus.cast(calls.refresh_hosts, calls.RefreshHosts(), to="readiness check")
+    except NoConsumer:
+        pass
+    except BrokerUnavailable:
+        return UNREACHABLE
+    return OK

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from kilonova.api.compute.app import make_app as compute_app
@@ -12,6 +13,7 @@ from kilonova.api.scheduler.policy import make_policy
 from kilonova.cells import denormalized_tables
 from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.conf.http_server import build_server_url
+from kilonova.http import metrics as http_metrics
 from kilonova.http import middleware
 from kilonova.http.auth import Auth
 from kilonova.http.policy import Policy, load_compute_rules
@@ -19,6 +21,7 @@ from kilonova.http.request_log import with_request_log
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.sql import denormalized_table_checks
+from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
 from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
 from kilonova.wiring.read_only import while_copy
@@ -37,15 +40,17 @@ def create_api_service(conf: Any, host: str, port: int) -> Cloud:
     except BaseException:
         shared.close()
         raise
+    app = create_api_app(conf, shared)
     return Cloud(
         build_server_url(conf, host, port),
         [Part(lambda: None, shared.disconnect), Part(lambda: None, shared.notifier.stop)],
         shared.databases,
-        HttpServer(create_api_app(conf, shared), host, port, load_server_settings(conf)),
+        HttpServer(app, host, port, load_server_settings(conf)),
+        app.monitor,
     )
 
 
-def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiApp:
+def create_api_app(conf: Any, shared: RegionConnections | None = None) -> MonitoredApp:
     """Create the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or open_region(conf, for_clients=True)
     denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(shared.cells))
@@ -59,7 +64,8 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiAp
             "[DEFAULT] password_keys is not set: new servers get no administrator password, requests create new volumes"
             " themselves, and the limits of users' projects do not apply to uploads of images"
         )
-    options = middleware.load_settings(conf)
+    meters = create_meters(conf, http_metrics.METRICS)
+    options = middleware.load_settings(conf, meters=meters)
 
     def with_middleware(service: str, rules: Policy) -> Callable[[WsgiApp], WsgiApp]:
         return lambda app: middleware.build_pipeline(app, service=service, settings=options, auth=auth, policy=rules)
@@ -76,4 +82,5 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiAp
     )
     apps = {"compute": while_copy(compute, shared.cells.api), "scheduler": while_copy(scheduler, shared.cells.api)}
     apis = with_request_log(mount_apps(apps, lambda: True, otherwise=apps["compute"]))
-    return add_web_ui_with_keystone(apis, apps, conf, shared.clients)
+    monitor = Monitor(conf, "api", meters, partial(shared.list_checks, cell0=True))
+    return monitor.wrap(add_web_ui_with_keystone(apis, apps, conf, shared.clients))

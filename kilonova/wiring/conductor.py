@@ -11,8 +11,9 @@ from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import API, CELL0
 from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cloud_status import get_database_label
 from kilonova.compute.notifications.server_changes import watch_servers
-from kilonova.conductor import adoption
+from kilonova.conductor import adoption, cloud_metrics, metrics
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.broker_outage import BrokerOutageMonitor
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
@@ -22,20 +23,19 @@ from kilonova.conductor.reconcilers.network_cache import NetworkCache
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsagePoller
-from kilonova.conf.http_server import build_server_url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
 from kilonova.db.queries import cell_mappings, takeover
 from kilonova.db.schema_sync import require_cell
-from kilonova.http.server.server import HttpServer
-from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import denormalized_table_checks
 from kilonova.sql.engine import Database
+from kilonova.wiring.broker import build_broker_check
+from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.host_monitor import create_host_monitor
-from kilonova.wiring.metrics import create_meters
-from kilonova.wiring.process_components import Cloud, Part, create_process, mount_apps
+from kilonova.wiring.monitoring import Monitor, create_meters
+from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
 from kilonova.wiring.service_roles import RoleCheck
 from kilonova.workflows.action_notifications import ActionNotifications
@@ -99,7 +99,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
         handlers |= adoption.build_handlers(api, database)
         parts += _create_cell_jobs(conf, api, database, conductor_name, notifier)
-    process_meters = create_meters(conf)
+    process_meters = create_meters(conf, metrics.METRICS, cloud_metrics.METRICS)
     reconcilers = ReconcilerLoop(
         api, meters=process_meters, report_only=partial(takeover.is_unfinished, shared.cells.api)
     )
@@ -109,7 +109,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     parts += [reconcilers] if API in journals else []
     parts += [create_host_monitor(conf, api, cell, process_meters)] if cell else []
     parts.insert(0, Part(shared.bus.connect, shared.disconnect))
-    return _create_process(conf, instance, parts, shared, process_meters)
+    return create_process(parts, shared.databases, monitor=_create_monitor(conf, shared, api, process_meters))
 
 
 def _create_cell_jobs(
@@ -131,21 +131,17 @@ def _build_name(conf: Any, shared: RegionConnections, instance: int) -> str:
     return host if instance == 1 else f"{host}:{instance}"
 
 
-def _create_process(
-    conf: Any, instance: int, parts: list[Any], shared: RegionConnections, process_meters: Meters
-) -> Cloud:
-    """Return the process, with an HTTP server for `/metrics` if `[prometheus] conductor_port` is set."""
-    if conf.prometheus.conductor_port is None or not process_meters.on:
-        return create_process(parts, shared.databases)
-    host, port = conf.prometheus.conductor_host, conf.prometheus.conductor_port + instance - 1
-    app = mount_apps({}, lambda: cloud.ready, meters=process_meters)
-    cloud: Cloud = Cloud(
-        build_server_url(conf, host, port),
-        parts,
-        shared.databases,
-        HttpServer(app, host, port, load_server_settings(conf)),
-    )
-    return cloud
+def _create_monitor(conf: Any, shared: RegionConnections, api: ApiContext, meters: Meters) -> Monitor:
+    """Create the monitor of a conductor, which needs its broker, the API database and the databases of its journals."""
+    checks = [
+        build_database_check(get_database_label(api.cells, name), api.cells.database(name))
+        for name in dict.fromkeys((API, *api.databases()))
+    ]
+    checks.append(build_broker_check(shared.own_bus))
+    monitor = Monitor(conf, "conductor", meters, lambda: checks)
+    for name in api.databases():
+        monitor.add_collector(partial(cloud_metrics.collect, api, name))
+    return monitor
 
 
 def _list_region_journals(shared: RegionConnections) -> list[str]:

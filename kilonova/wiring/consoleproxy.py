@@ -15,6 +15,9 @@ from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import from_conf, restrict_tls
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
+from kilonova.wiring.broker import build_broker_check
+from kilonova.wiring.database_checks import build_database_check
+from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.process_components import Cloud, Part, mount_apps
 from kilonova.wiring.region_connections import open_local_cell, open_region
 
@@ -37,12 +40,17 @@ def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     except BaseException:
         shared.close()
         raise
-    server = HttpServer(mount_apps({}, lambda: True), host, port, settings, mounted={"": proxy})
+    local_checks = (build_database_check("cell", shared.cells.api), build_broker_check(shared.own_bus))
+    monitor = Monitor(
+        conf, "consoleproxy", create_meters(conf), (lambda: local_checks) if local else shared.list_checks
+    )
+    server = HttpServer(monitor.wrap(mount_apps({}, lambda: True)), host, port, settings, mounted={"": proxy})
     return Cloud(
         build_server_url(conf, host, port),
         [Part(lambda: None, shared.disconnect), Part(lambda: None, proxy.close)],
         shared.databases,
         server,
+        monitor,
     )
 
 

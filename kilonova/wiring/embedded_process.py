@@ -11,6 +11,7 @@ from urllib.parse import urljoin
 from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.http_server import build_server_url
+from kilonova.http import metrics as http_metrics
 from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
@@ -18,7 +19,9 @@ from kilonova.http.transport import RoutedTransport, WsgiTransport
 from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import RequiredOptionMissing
+from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
+from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, DeferredApp, WsgiApp, mount_apps
 
@@ -42,10 +45,12 @@ def create_embedded_service(conf: Any) -> Cloud:
             raise RequiredOptionMissing(group="embedded", name=name)
     LOG.warning(WARNING)
     base = (options.base_url or build_server_url(conf, options.listen, options.listen_port)).rstrip("/")
-    root, opened, open_database = DeferredApp(), [], database_urls.build_opener(conf)
+    root, opened, checks, open_database = DeferredApp(), [], [], database_urls.build_opener(conf)
+    meters = create_meters(conf, http_metrics.METRICS)
 
     def database(service: str) -> Database:
         opened.append(open_database(database_urls.get_embedded_url(conf, service)))
+        checks.append(build_database_check(service, opened[-1]))
         return opened[-1]
 
     Path(conf.state_path).mkdir(parents=True, exist_ok=True)
@@ -59,6 +64,7 @@ def create_embedded_service(conf: Any) -> Cloud:
             public_cidr=options.public_cidr,
             secrets=Secrets(options.admin_password, user_password, user_password, options.service_password),
             open=database,
+            meters=meters,
             services=tuple(options.services),
             urls={
                 "compute": options.compute_url,
@@ -75,8 +81,9 @@ def create_embedded_service(conf: Any) -> Cloud:
     server = HttpServer(
         root, options.listen, options.listen_port, load_server_settings(conf), streamed=services.streamed
     )
-    cloud = Cloud(base, [SharedClock(opened[0]), *parts], opened, server)
-    root.app = _add_marker_header(mount_apps(apps, lambda: cloud.ready, base_url=options.base_url))
+    monitor = Monitor(conf, "embedded", meters, lambda: checks)
+    cloud = Cloud(base, [SharedClock(opened[0]), *parts], opened, server, monitor)
+    root.app = _add_marker_header(monitor.wrap(mount_apps(apps, lambda: cloud.ready, base_url=options.base_url)))
     return cloud
 
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import Any
 
 from kilonova.conf.http_server import build_server_url
+from kilonova.http import metrics as http_metrics
 from kilonova.http import middleware
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import openstack
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
-from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
+from kilonova.wiring.process_components import Cloud, Part, mount_apps
 from kilonova.wiring.read_only import while_copy
 from kilonova.wiring.region_connections import RegionConnections, open_region
 
@@ -32,10 +35,11 @@ def create_metadata_service(conf: Any, host: str, port: int) -> Cloud:
         [Part(lambda: None, shared.disconnect)],
         shared.databases,
         HttpServer(app, host, port, load_server_settings(conf), waits_for_others=openstack.calls_vendor_services),
+        app.monitor,
     )
 
 
-def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> WsgiApp:
+def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> MonitoredApp:
     """Create the metadata service's WSGI application, served at `/` and `/metadata`."""
     settings = metadata_settings.from_conf(conf)
     if settings.proxy and not settings.secret:
@@ -44,8 +48,11 @@ def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> W
             " metadata of every server"
         )
     shared = shared or open_region(conf, for_clients=True)
+    meters = create_meters(conf, http_metrics.METRICS)
+    options = middleware.load_settings(conf, meters=meters)
     app = middleware.build_pipeline(
-        MetadataApp(shared.create_api_context(), settings), service="metadata", settings=middleware.load_settings(conf)
+        MetadataApp(shared.create_api_context(), settings), service="metadata", settings=options
     )
     app = while_copy(app, shared.cells.api)
-    return mount_apps({"metadata": app}, lambda: True, otherwise=app)
+    monitor = Monitor(conf, "metadata", meters, partial(shared.list_checks, broker=False))
+    return monitor.wrap(mount_apps({"metadata": app}, lambda: True, otherwise=app), for_guests=True)

@@ -6,12 +6,14 @@ from typing import Any
 
 from kilonova.conf import database_urls
 from kilonova.conf.http_server import build_server_url
+from kilonova.http import metrics as http_metrics
 from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticator
 from kilonova.http.noauth import NOAUTH, NoAuth, NoAuthAddressInvalid, is_loopback
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.placement import app as placement
+from kilonova.placement import metrics
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store import project_usages
@@ -20,13 +22,14 @@ from kilonova.sql import denormalized_table_checks
 from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import RequiredOptionMissing
-from kilonova.wiring.metrics import create_meters
+from kilonova.wiring.database_checks import build_database_check
+from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
 from kilonova.wiring.preloading import load_for_requests
-from kilonova.wiring.process_components import Cloud, WsgiApp, mount_apps
+from kilonova.wiring.process_components import Cloud, mount_apps
 from kilonova.wiring.www_authenticate import get_auth_uri
 
 
-def create_placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
+def create_placement_app(conf: Any, database: Database | None = None) -> MonitoredApp:
     """Create Placement's WSGI application, served at `/` and `/placement`.
 
     conf: the options of the application `placement`.
@@ -37,7 +40,7 @@ def create_placement_app(conf: Any, database: Database | None = None) -> WsgiApp
         database = _open_prepared_database(conf)
         SharedClock(database).start()
     policy = make_policy(placement.OPS, conf)
-    process_meters = create_meters(conf)
+    process_meters = create_meters(conf, http_metrics.METRICS, metrics.METRICS)
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=get_auth_uri(conf), meters=process_meters
     )
@@ -46,7 +49,9 @@ def create_placement_app(conf: Any, database: Database | None = None) -> WsgiApp
     app.service.api.snapshots.get_current()
     options = middleware.load_settings(conf, meters=process_meters)
     inner = middleware.build_pipeline(app, service="placement", settings=options, auth=auth, policy=policy)
-    return mount_apps({"placement": inner}, lambda: True, otherwise=inner, meters=process_meters)
+    checks = (build_database_check("placement", database),)
+    monitor = Monitor(conf, "placement", process_meters, lambda: checks)
+    return monitor.wrap(mount_apps({"placement": inner}, lambda: True, otherwise=inner))
 
 
 def create_placement_service(conf: Any, host: str, port: int) -> Cloud:
@@ -59,8 +64,9 @@ def create_placement_service(conf: Any, host: str, port: int) -> Cloud:
     if conf.api.auth_strategy == NOAUTH and not is_loopback(host):
         raise NoAuthAddressInvalid(address=host)
     database = _open_prepared_database(conf)
-    server = HttpServer(create_placement_app(conf, database), host, port, load_server_settings(conf))
-    return Cloud(build_server_url(conf, host, port), [SharedClock(database)], [database], server)
+    app = create_placement_app(conf, database)
+    server = HttpServer(app, host, port, load_server_settings(conf))
+    return Cloud(build_server_url(conf, host, port), [SharedClock(database)], [database], server, app.monitor)
 
 
 def _open_prepared_database(conf: Any) -> Database:

@@ -73,13 +73,17 @@ class Cloud:
 
     app: all its HTTP APIs as one WSGI application; None without an HTTP server.
     mounted: additional ASGI applications by path prefix.
+    monitor: the component that reports its health and metrics, and the WSGI application of its monitoring port.
     reload: a callback that reloads the data that was read at start-up; None if unsupported.
     """
 
-    def __init__(self, base_url: str, parts: list[Any], databases: list[Database], http: HttpServer | None) -> None:
+    def __init__(
+        self, base_url: str, parts: list[Any], databases: list[Database], http: HttpServer | None, monitor: Any = None
+    ) -> None:
+        self.monitor = monitor
         self.base_url, self.app = base_url, http.app if http is not None else None
         self.mounted = http.mounted if http is not None else {}
-        self._parts, self._databases, self._http = parts, databases, http
+        self._parts, self._databases, self._http = parts if monitor is None else [*parts, monitor], databases, http
         self._started: list[Any] = []
         self.ready = False
         self.reload: Callable[[], None] | None = None
@@ -121,9 +125,11 @@ class Part:
     stop: Callable[[], Any]
 
 
-def create_process(parts: list[Any], databases: list[Database], reload: Callable[[], None] | None = None) -> Cloud:
-    """Create a service process that has no HTTP server."""
-    service = Cloud("", parts, databases, None)
+def create_process(
+    parts: list[Any], databases: list[Database], reload: Callable[[], None] | None = None, monitor: Any = None
+) -> Cloud:
+    """Create a service process that has no HTTP API."""
+    service = Cloud("", parts, databases, None, monitor)
     service.reload = reload
     return service
 

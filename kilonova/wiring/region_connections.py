@@ -21,12 +21,14 @@ from kilonova.cells.cell_urls import find_cell_of_broker, find_configured_cell
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
+from kilonova.compute.cloud_status import get_database_label
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import database_urls
 from kilonova.conf.load import ConfigError
 from kilonova.conf.url_templates import expand_transport_url
 from kilonova.core import clock, liveness
 from kilonova.core.errors import Invalid, Unavailable
+from kilonova.core.readiness import Check
 from kilonova.db.queries import api_transport_url, cell_mappings, hosts
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.db.schema_sync import require_api, require_cell
@@ -34,7 +36,8 @@ from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
 from kilonova.sql.urls import mask_password, parse
-from kilonova.wiring.broker import open_bus
+from kilonova.wiring.broker import build_broker_check, open_bus
+from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.process_components import Clients, build_clients
 from kilonova.wiring.service_users import ServiceUsers
 
@@ -52,6 +55,7 @@ class CellNotMapped(Invalid):
 class RegionConnections:
     """The open databases, message buses and API clients of a control plane process.
 
+    own_bus: the bus of `transport_url`.
     of_region: whether the process's own broker is the region's (top-level) broker rather than only a cell's.
     """
 
@@ -59,6 +63,7 @@ class RegionConnections:
     databases: list[Database]
     cells: Cells
     bus: CellBuses
+    own_bus: Bus
     clients: Clients
     directory: AgentDirectory
     clock: SharedClock
@@ -94,6 +99,14 @@ class RegionConnections:
             notifications=self.notifier,
             journals=None if journals is None else tuple(journals),
         )
+
+    def list_checks(self, *, broker: bool = True, cell0: bool = False) -> list[Check]:
+        """Return the readiness checks of a process that serves all cells, and is ready while one of them is up."""
+        checks = [build_database_check(API, self.cells.api)]
+        for cell in self.cells.list_all() if cell0 else self.cells:
+            label = get_database_label(self.cells, cell.uuid)
+            checks.append(build_database_check(label, cell.database, redundant=cell.uuid != CELL0))
+        return [*checks, build_broker_check(self.own_bus)] if broker else checks
 
     def disconnect(self) -> None:
         """Close the message buses and stop the shared clock, but leave the databases open."""
@@ -149,13 +162,14 @@ def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) 
             database.dispose()
         raise
     urls = _TransportUrls(cells.api, conf.transport_url, region_url)
+    own = open_bus(conf, for_clients=for_clients)
     bus = CellBuses(
-        open_bus(conf, for_clients=for_clients),
+        own,
         lambda url: _connect_bus(conf, url),
         urls.get_url,
         urls.build_cell_finder(cells),
     )
-    return _assemble(conf, opened, cells, bus, of_region=region_url is None)
+    return _assemble(conf, opened, cells, bus, own, of_region=region_url is None)
 
 
 def open_local_cell(conf: Any) -> RegionConnections:
@@ -172,16 +186,18 @@ def open_local_cell(conf: Any) -> RegionConnections:
         raise
     cells = wrap_local_cell(database)
     bus = CellBuses(own, lambda _url: own, lambda _database: None, lambda _agent: next(iter(cells)).uuid)
-    return _assemble(conf, [database], cells, bus, of_region=False)
+    return _assemble(conf, [database], cells, bus, own, of_region=False)
 
 
-def _assemble(conf: Any, opened: list[Database], cells: Cells, bus: CellBuses, *, of_region: bool) -> RegionConnections:
+def _assemble(
+    conf: Any, opened: list[Database], cells: Cells, bus: CellBuses, own: Bus, *, of_region: bool
+) -> RegionConnections:
     down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
     directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)
     users = ServiceUsers(conf)
     clients = build_clients(users.create_client)
     connections = RegionConnections(
-        conf, opened, cells, bus, clients, directory, SharedClock(cells.api), of_region, users
+        conf, opened, cells, bus, own, clients, directory, SharedClock(cells.api), of_region, users
     )
     try:
         connections.clock.start()

@@ -12,7 +12,9 @@ from kilonova.conf import database_urls
 from kilonova.core import liveness
 from kilonova.db.queries import takeover
 from kilonova.db.schema_sync import require_cell
+from kilonova.scheduler import metrics
 from kilonova.scheduler.plugin_data_loading import ExternalServices
+from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.placement_preflight import check_placement
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.region_connections import open_region
@@ -35,7 +37,8 @@ def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
     scheduling = create_scheduler(
         conf, shared.cells, shared.clients.placement, external_services, scheduler_name, shared.notifier
     )
-    serving = _RpcServer(shared.bus, "scheduler", scheduling.handlers)
+    meters = create_meters(conf, metrics.METRICS)
+    serving = _RpcServer(shared.bus, "scheduler", metrics.measure_decisions(scheduling.handlers, meters))
     placement = shared.clients.placement
     parts: list[Any] = [
         Part(shared.bus.connect, shared.disconnect),
@@ -48,7 +51,9 @@ def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
         down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
         opener = database_urls.build_opener(conf)
         parts.append(HostDiscovery(shared.cells, opener, scheduler_name, interval=interval, down_time=down_time))
-    return create_process(parts, shared.databases, scheduling.reload)
+    return create_process(
+        parts, shared.databases, scheduling.reload, Monitor(conf, "scheduler", meters, shared.list_checks)
+    )
 
 
 def _do_nothing() -> None:

@@ -1,28 +1,165 @@
-"""`kilonova status` and `kilonova host status` name what is wrong with a cloud."""
+"""`kilonova status` through the API, and the readiness and the metrics of the same cloud."""
 
 import json
+from contextlib import contextmanager
 
-from tests.scenario.lab_helpers import add_fault, command, start_listening_cloud
+import pytest
+import sqlalchemy as sa
+
+from kilonova import __version__
+from kilonova.cmd.cloud import status as status_command
+from kilonova.cmd.main import main
+from kilonova.cmd.support import deployment_status, state_dir
+from kilonova.core import ids
+from kilonova.db.cell_schema import compute_nodes, services
+from tests.http.compute.cloud import BASE
+from tests.scenario.running_cloud import PLACEMENT, act, boot, delete, start_cloud, wait_for_status
+from tests.scenario.scheduler_commands import SERVICE, command
+from tests.support.waiting import wait_until
+from tests.unit.core.metric_values import read_samples
+
+__all__ = ["command"]
+LAB = "/lab"
+WORDS = ("status", "--os-cloud", "any")
 
 
-def test_down_and_drained_hosts_and_faults_are_named(tmp_path, capsys):
-    with start_listening_cloud(tmp_path) as cloud:
+@pytest.fixture(scope="module")
+def here(cloud_databases, tmp_path_factory):
+    config = "[prometheus]\nrefresh_interval = 1\n"
+    with start_cloud(tmp_path_factory.mktemp("status") / "cloud", cloud_databases, hosts=3, config=config) as cloud:
+        yield cloud
 
-        def printed(*words):
-            capsys.readouterr()
-            assert command(cloud, *words) == 0
-            return capsys.readouterr().out
 
-        assert printed("status").endswith("problems     none\n")
-        printed("host", "drain", "sim-0001")
-        fault = add_fault(cloud, "agent-silent", host="sim-0002")
-        lines = printed("status").splitlines()
-        assert lines[-3:-1] == ["down         sim-0002", "disabled     sim-0001 (drained)"]
-        assert lines[-1].startswith(f"fault {fault} ")
-        assert json.loads(printed("status", "-f", "json"))["problems"]["down_hosts"] == ["sim-0002"]
-        assert [tuple(row.values()) for row in json.loads(printed("host", "status", "-f", "json"))] == [
-            ("sim-0001", "nova", "up", "disabled", "drained", "drain: done"),
-            ("sim-0002", "nova", "down", "enabled", None, None),
-        ]
-        (tmp_path / "clouds.yaml").unlink()
-        assert "problems     unknown: " in printed("status")
+def read_status(command, *words):
+    code, text = command(*WORDS, "--format", "json", *words)
+    status = json.loads(text)
+    assert code == (4 if status["problems"] else 0)
+    return status
+
+
+def set_service(here, host, **fields):
+    (service,) = here.admin.at("2.53").get(f"/os-services?host={host}&binary=nova-compute")["services"]
+    here.admin.at("2.53").ok("PUT", f"/os-services/{service['id']}", fields)
+
+
+def wait_for_gauges(here, expected):
+    wait_until(lambda: expected.items() <= read_samples(here.cloud.app).items())
+
+
+@contextmanager
+def changed_column(here, table, where, column, value):
+    """Give one row of cell1 the value that another release would have written."""
+    database = next(iter(here.cloud.app.main.current.api.cells)).database
+    with database.write() as connection:
+        before = connection.execute(sa.select(table.c[column]).where(where)).scalar_one()
+        connection.execute(table.update().where(where).values({column: sa.bindparam("v")}), {"v": value})
+    yield
+    with database.write() as connection:
+        connection.execute(table.update().where(where).values({column: sa.bindparam("v")}), {"v": before})
+
+
+def test_a_healthy_cloud_has_no_problems_and_is_ready(here, command):
+    status = read_status(command)
+    assert [status[key] for key in ("problems", "notes", "hosts", "workflows", "findings")] == [[]] * 5
+    assert {(row["binary"], row["state"]) for row in status["services"]} == {
+        ("nova-conductor", "up"),
+        ("nova-scheduler", "up"),
+    }
+    assert [(row["state"], row["release"], row["hosts"]) for row in status["agents"]] == [("up", __version__, 3)]
+    assert command(*WORDS)[1].endswith("\nNo problems.\n")
+    code, _, body = here.transport.send("GET", f"{BASE}/readyz", {}, None)
+    assert code == 200
+    assert {"database api", "database cell1", "database placement", "database identity"} < set(
+        json.loads(body)["checks"]
+    )
+
+
+def test_a_dead_host_is_a_problem_and_a_drained_one_is_not(here, command):
+    server = boot(here.admin.at("2.37"), networks="none", availability_zone="nova:sim-0003")["id"]
+    set_service(here, "sim-0002", status="disabled", disabled_reason="fans\x1b[2J")
+    here.admin.ok("POST", "/hosts/sim-0002/batch", {"batch": {"kind": "drain"}}, service=SERVICE)
+    wait_until(lambda: read_status(command, "--findings-timeout", "0")["hosts"][0]["drain"] == "done")
+    set_service(here, "sim-0002", forced_down=True)
+    assert read_status(command)["problems"] == []
+    set_service(here, "sim-0003", forced_down=True)
+    status = read_status(command)
+    assert [(row["name"], row["state"], row["servers"]) for row in status["hosts"]] == [
+        ("sim-0003", "forced down", 1),
+        ("sim-0002", "forced down", 0),
+    ]
+    assert status["problems"] == ["Hosts are down: sim-0003."]
+    assert "| fans\\x1b[2J | done " in command(*WORDS)[1]
+    counts = {"up enabled": 1, "down enabled": 1, "down disabled": 1, "up disabled": 0}
+    wait_for_gauges(here, {("kilonova_hosts", f"cell1 {labels}"): number for labels, number in counts.items()})
+    for host in ("sim-0002", "sim-0003"):
+        set_service(here, host, status="enabled", forced_down=False)
+    delete(here.admin, server)
+
+
+def test_a_waiting_workflow_names_its_host_and_becomes_a_problem(here, command, monkeypatch):
+    server = boot(here.admin.at("2.37"), networks="none", availability_zone="nova:sim-0001")["id"]
+    fault = here.admin.ok("POST", "/faults", {"fault": {"kind": "server-hold", "server": server}}, service=LAB)["fault"]
+    act(here.admin, server, "pause")
+    wait_until(lambda: read_status(command, "--findings-timeout", "0")["workflows"])
+    status = read_status(command)
+    (row,) = status["workflows"]
+    assert (row["name"], row["subject"], row["waits_for"], status["problems"]) == ("power", server, "host sim-0001", [])
+    monkeypatch.setattr(deployment_status, "_MAX_WAIT", row["seconds"])
+    later = wait_until(lambda: (found := read_status(command, "--findings-timeout", "0"))["problems"] and found)
+    assert later["problems"] == ["Too long a wait for host sim-0001: 1 workflow."]
+    assert later["workflows"][0]["since"] == row["since"]
+    wait_for_gauges(here, {("kilonova_workflows", "cell1 waiting"): 1})
+    assert read_samples(here.cloud.app)["kilonova_oldest_workflow_age_seconds", "cell1 power"] > 0
+    here.admin.ok("DELETE", f"/faults/{fault['id']}", service=LAB)
+    wait_for_status(here.admin, server, "PAUSED")
+    wait_until(lambda: ("kilonova_oldest_workflow_age_seconds", "cell1 power") not in read_samples(here.cloud.app))
+    delete(here.admin, server)
+
+
+def test_a_finding_is_listed_and_not_repaired(here, command):
+    consumer = ids.new_uuid()
+    body = {"allocations": [{"resource_provider": {"uuid": here.provider("sim-0001")}, "resources": {"VCPU": 1}}]}
+    here.admin.ok("PUT", f"/allocations/{consumer}", body, service=PLACEMENT)
+    status = read_status(command)
+    assert [(row["reconciler"], consumer in row["text"]) for row in status["findings"]] == [("allocations", True)]
+    assert len(status["problems"]) == 1
+    assert read_status(command, "--findings-timeout", "0")["findings"] is None
+    here.admin.ok("DELETE", f"/allocations/{consumer}", service=PLACEMENT, status=204)
+
+
+def test_mixed_versions_are_pointed_out(here, command):
+    with changed_column(here, compute_nodes, compute_nodes.c.host == "sim-0002", "stats", '{"kilonova_release":"0.0"}'):
+        assert read_status(command)["notes"] == [f"Mixed releases: 0.0, {__version__}."]
+    with changed_column(here, services, services.c.binary == "nova-scheduler", "version", 1):
+        code, text = command(*WORDS)
+    assert (code, "note: Mixed service versions: 1, " in text) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("variables", "words", "source"),
+    [
+        ({}, "", "directory"),
+        ({"OS_CLOUD": "kilonova"}, "", "directory"),
+        ({"OS_AUTH_URL": "http://own/identity"}, "", "directory"),
+        ({"OS_CLOUD": "production"}, "--state-dir elsewhere", "directory"),
+        ({"OS_CLOUD": "production"}, "", "API"),
+        ({"OS_AUTH_URL": "http://other/identity"}, "", "API"),
+        ({}, "--os-cloud kilonova-admin", "API"),
+        ({}, "--region two", "API"),
+        ({}, "--findings-timeout 0", "API"),
+    ],
+)
+def test_the_state_directory_is_shown_unless_another_cloud_is_selected(variables, words, source, tmp_path, monkeypatch):
+    entry = {"auth": {"auth_url": "http://own/identity"}}
+    (tmp_path / "clouds.yaml").write_text(json.dumps({"clouds": {"kilonova": entry, "kilonova-admin": entry}}))
+    for name, value in ({"OS_CLOUD": "", "OS_AUTH_URL": "", state_dir.VARIABLE: str(tmp_path)} | variables).items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(status_command, "_show_deployment", lambda _arguments: 4)
+    assert main(["status", *words.split()]) == {"directory": 3, "API": 4}[source]
+
+
+@pytest.mark.parametrize("seconds", ["-1", "nan", "inf", "soon"])
+def test_an_invalid_timeout_is_refused(seconds, capsys):
+    with pytest.raises(SystemExit):
+        main(["status", f"--findings-timeout={seconds}"])
+    assert "is not a number of seconds" in capsys.readouterr().err

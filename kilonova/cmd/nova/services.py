@@ -60,7 +60,9 @@ def run(name: str, words: Sequence[str]) -> int:
         conf, findings = _load(name, arguments)
         build = _choose_builder(program, arguments)
         on_hangup = [partial(_reload_logging, name, arguments)]
-        return service_process.serve(program.service, conf, findings, build, on_hangup)
+        return service_process.serve(
+            program.service, conf, findings, build, on_hangup, getattr(arguments, "instance", 1)
+        )
     except (KilonovaError, ConfigError) as error:
         print_notice(f"{name}: {to_printable(add_location(str(error), files), keep_lines=True)}")
         return 1

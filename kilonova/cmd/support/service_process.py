@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,6 +20,7 @@ from kilonova.core.concurrency import threads
 if TYPE_CHECKING:
     from kilonova.conf.review import Review
     from kilonova.wiring import Cloud
+    from kilonova.wiring.monitoring import MonitoringPort
 
 LOG = logging.getLogger(__name__)
 
@@ -80,7 +82,7 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
         findings.require_usable()
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
-    return serve(name, conf, findings, build, [] if reloads else None)
+    return serve(name, conf, findings, build, [] if reloads else None, getattr(arguments, "instance", 1))
 
 
 def serve(
@@ -89,10 +91,12 @@ def serve(
     findings: Review,
     build: Callable[[Any], Cloud],
     on_hangup: Sequence[Callable[[], None]] | None,
+    instance: int = 1,
 ) -> int:
     """Run a service with a loaded configuration until SIGTERM or SIGINT, and return the exit code.
 
     on_hangup: functions to call on SIGHUP, before the service reloads its data; None lets the signal end the process.
+    instance: the value of --instance.
     """
     from kilonova.core import log, tracing
 
@@ -106,21 +110,34 @@ def serve(
         signal.signal(signal.SIGHUP, lambda *_: reload_requested.set())
     notify_socket = os.environ.pop("NOTIFY_SOCKET", None)  # child processes must not inherit it
     tracing.setup(conf, f"kilonova-{name}")
-    service = _start_with_retries(name, conf, build, stopped)
-    if service is None:
-        return 0
-    garbage_collection.tune()
-    if reloads := [reload for reload in (*(on_hangup or ()), service.reload) if reload is not None]:
-        threads.start("reload", partial(run_reload_loop, partial(_call_all, reloads), reload_requested))
-    try:
-        print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
-        _notify_systemd(notify_socket, "READY=1")
-        stopped.wait()
-    finally:
-        _notify_systemd(notify_socket, "STOPPING=1")
-        service.stop()
+    with _open_monitoring_port(name, conf, instance) as port:
+        service = _start_with_retries(name, conf, build, stopped, port.set_waiting)
+        if service is None:
+            return 0
+        port.set_started(service.monitor)
+        garbage_collection.tune()
+        if reloads := [reload for reload in (*(on_hangup or ()), service.reload) if reload is not None]:
+            threads.start("reload", partial(run_reload_loop, partial(_call_all, reloads), reload_requested))
+        try:
+            print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
+            _notify_systemd(notify_socket, "READY=1")
+            stopped.wait()
+        finally:
+            _notify_systemd(notify_socket, "STOPPING=1")
+            service.stop()
     threads.check()
     return 0
+
+
+def _open_monitoring_port(name: str, conf: Any, instance: int) -> closing[MonitoringPort]:
+    """Open the port before the service starts, so that liveness does not depend on a database or the broker."""
+    from kilonova.conf.load import ConfigError
+    from kilonova.wiring.monitoring import MonitoringPort
+
+    try:
+        return closing(MonitoringPort(conf, name, instance=instance))
+    except ConfigError as error:
+        raise BadConfiguration(str(error)) from error
 
 
 def _call_all(functions: Sequence[Callable[[], None]]) -> None:
@@ -152,7 +169,9 @@ def run_reload_loop(reload: Callable[[], None], reload_requested: SignalEvent) -
             LOG.info("Reloaded after SIGHUP")
 
 
-def _start_with_retries(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent) -> Cloud | None:
+def _start_with_retries(
+    name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent, on_wait: Callable[[str], None]
+) -> Cloud | None:
     """Build and start the service, retrying while a dependency is down. Return None if a signal comes first.
 
     Raises BadConfiguration, AddressUnusable, permanent database and credential errors, and the error of any thread that
@@ -177,6 +196,7 @@ def _start_with_retries(name: str, conf: Any, build: Callable[[Any], Cloud], sto
             else:
                 raise
         threads.check()  # the error of a thread is final, whatever its kind
+        on_wait(why)
         print(f"kilonova {name} waits: {why}", flush=True)
         LOG.warning("Waiting: %s", why)
         stopped.wait(_RETRY_SECONDS)

@@ -23,6 +23,7 @@ from typing import Any
 from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.host_waits import WaitLimit
 from kilonova.core.concurrency.nonblocking import WouldBlock
+from kilonova.http import monitoring_paths
 from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.router import Router
@@ -108,7 +109,7 @@ class Gateway:
         connection: Connection = scope["state"]["connection"]
         try:
             for prefix, app in self._mounted:
-                if match := prefix.match(scope["path"]):
+                if (match := prefix.match(scope["path"])) and scope["path"] not in monitoring_paths.ALL:
                     await self._call_asgi(app, connection, {**scope, "root_path": match[0]}, receive, send)
                     return
             if scope["type"] == "websocket":

@@ -10,12 +10,15 @@ BACKLOG = 256
 _FIRST_FD = 3  # file descriptor, sd_listen_fds(3)
 
 
-def listen(host: str, port: int) -> list[socket.socket]:
-    """Open a listening socket for each address of a host name. Raises OSError."""
+def listen(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
+    """Open a listening socket for each address of a host name. Raises OSError.
+
+    shared: other processes of this user may listen on the same port, and each connection reaches one of them.
+    """
     opened: list[socket.socket] = []
     try:
         for family, _, _, _, address in socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM, 0, socket.AI_PASSIVE):
-            opened.append(socket.create_server(address[:2], family=family, backlog=BACKLOG))
+            opened.append(socket.create_server(address[:2], family=family, backlog=BACKLOG, reuse_port=shared))
     except BaseException:
         for sock in opened:
             sock.close()

@@ -44,6 +44,7 @@ class Databases:
     def __init__(self, settings: AllInOneSettings, conf: Any, placement_conf: Any) -> None:
         self.conf, self._settings, self._placement_conf = conf, settings, placement_conf
         self.opened: list[Database] = []
+        self.placement: Database  # set by `open_placement`
         self._cloud_id = 0
         self._thread: threading.Thread | None = None
 
@@ -130,9 +131,9 @@ class Databases:
     def open_placement(self) -> tuple[Database, Any]:
         """Open Placement's database, and return it with Placement's separate configuration."""
         conf = self._placement_conf
-        return self._open(
-            database_urls.get_url(conf, "placement_database"), "placement", conf, "placement_database"
-        ), conf
+        url = database_urls.get_url(conf, "placement_database")
+        self.placement = self._open(url, "placement", conf, "placement_database")
+        return self.placement, conf
 
     def open_api(self) -> Database:
         """Open the API database."""

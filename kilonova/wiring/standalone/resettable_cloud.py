@@ -23,13 +23,15 @@ from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, KilonovaError, TryAgain
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import tokens
+from kilonova.http import monitoring_paths
 from kilonova.http.request_pausing import Gate
 from kilonova.lab.reset_and_snapshot_protocols import CloudControls, CloudManager
 from kilonova.lab.seeded_requests import SeededRequestMiddleware
 from kilonova.lab.snapshot_files import CloudSnapshot, StateFiles
 from kilonova.sql.error_kinds import format_error
-from kilonova.wiring.process_components import WsgiApp, send_error
+from kilonova.wiring.process_components import send_error
 from kilonova.wiring.standalone.all_in_one import Assembly, assemble
+from kilonova.wiring.standalone.cloud_monitor import create_monitor
 from kilonova.wiring.standalone.databases import Databases
 from kilonova.wiring.standalone.process_wide_objects import SharedResources
 
@@ -104,12 +106,14 @@ class ReplaceableCloud:
         if self._applier is not None:
             with seeded_random.use(self._content_seed.derive_source("start", "file") if self._content_seed else None):
                 self._applier.apply()
+        self._monitored.monitor.start()
         self._applier, self._settings = None, replace(self._settings, apply_cloud_file=False)
 
     def stop(self) -> None:
         """Stop the cloud's components permanently."""
         with self._lock, self._gate.closed(_DRAIN_TIMEOUT):
             self._stopped = True
+            self._monitored.monitor.stop()
             self.current.cloud.stop()
             if self._settings.temporary:
                 self._discard()
@@ -121,11 +125,13 @@ class ReplaceableCloud:
                 self.current.qemu_hosts.start_daemons()
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        if environ.get("PATH_INFO") in (monitoring_paths.LIVENESS, monitoring_paths.READINESS):
+            return self._monitored(environ, start_response)  # these do not wait for a reset
         self._gate.enter()
         try:
             if self._unfinished is not None or self._stopped:
                 self._retry_start()
-            return self._app(environ, start_response)
+            return self._monitored(environ, start_response)
         except CloudNotRunning as error:
             return send_error(start_response, error)
         finally:
@@ -238,6 +244,7 @@ class ReplaceableCloud:
                 self._finish(self._unfinished)
 
     def _discard(self) -> None:
+        self._monitored.monitor.stop()
         self.current.cloud.stop()
         self.current.databases.retire()
         self._shared.record_discarded()
@@ -285,9 +292,8 @@ class ReplaceableCloud:
             raise
         self.current = assembly
         self._shared.record_assembled()
-        self._app: WsgiApp = (
-            SeededRequestMiddleware(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
-        )
+        app = SeededRequestMiddleware(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
+        self._monitored = create_monitor(self._conf, assembly).wrap(app)
 
     def _prepare_cloud_file(self, assembly: Assembly) -> Applier | None:
         """Check the cloud file against the cloud and return its applier, if the start has to apply it."""

@@ -6,6 +6,7 @@ the additional clouds.
 
 from __future__ import annotations
 
+import logging
 import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
@@ -13,6 +14,7 @@ from functools import partial
 from typing import Any
 
 from kilonova.api.compute.operations import OPS as COMPUTE_OPS
+from kilonova.conf import prometheus
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.config_files import read_assignments
 from kilonova.conf.load import ConfigError, load
@@ -29,10 +31,13 @@ from kilonova.metadata import openstack
 from kilonova.wiring import drivers
 from kilonova.wiring.consoleproxy import ALL_IN_ONE_PATH, build_console_url_options
 from kilonova.wiring.embedded import build_streamed_router
+from kilonova.wiring.monitoring import get_port
 from kilonova.wiring.process_components import Cloud, send_error, strip_path_prefix
 from kilonova.wiring.standalone.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
 from kilonova.wiring.standalone.process_wide_objects import SharedResources
 from kilonova.wiring.standalone.resettable_cloud import CloudNotRunning, ReplaceableCloud
+
+LOG = logging.getLogger(__name__)
 
 _DEFAULTS: dict[str, Any] = {
     # Logs are limited to 100 MB, because nobody watches the disk of such a cloud.
@@ -60,6 +65,8 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         settings.checked()
         log.setup(conf, "kilonova")
         findings.log()
+        if ports := [f"{process}_port" for process in prometheus.PORTS if get_port(conf, process)]:
+            LOG.warning("[prometheus] %s: no effect, because `kilonova up` has only one port", ", ".join(ports))
         tracing.setup(conf, "kilonova")
 
     lab_clouds = LabClouds(settings, shared)
