@@ -202,6 +202,15 @@ class AmqpBus:
             self._check_queues()
             probe.call({}, _METHOD, message="")
 
+    def ping(self) -> None:
+        """Return once the broker has confirmed a message, which it discards. Waits and raises like `cast`."""
+        options = messaging.TransportOptions(at_least_once=False)  # so that the broker does not return it
+        try:
+            client = self._client.prepare(topic=_PROBE_TOPIC, retry=self._retries, transport_options=options)
+            client.cast({}, _METHOD, message="")
+        except _BROKER_ERRORS as error:
+            raise BrokerUnavailable from error
+
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
         """Send an RPC call through the broker and wait for the reply.
 

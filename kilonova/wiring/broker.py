@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from kilonova.bus import calls
-from kilonova.bus.interface import BrokerUnavailable, Bus, NoConsumer
+from kilonova.bus.interface import BrokerUnavailable
 from kilonova.core.errors import Invalid
 from kilonova.core.readiness import OK, UNREACHABLE, Check
+
+if TYPE_CHECKING:
+    from kilonova.bus.amqp import AmqpBus
 
 
 class RequiredOptionMissing(Invalid):
@@ -17,7 +19,7 @@ class RequiredOptionMissing(Invalid):
     code, message = "needs_setting", "The configuration must set [{group}] {name} for this service."
 
 
-def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) -> Bus:
+def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) -> AmqpBus:
     """Open the message bus at a transport URL, by default the configured one.
 
     for_clients: fail calls after about two seconds without a broker, because API clients are waiting. Raises
@@ -31,17 +33,14 @@ def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) ->
     return AmqpBus(conf, address, for_clients=for_clients)
 
 
-def build_broker_check(bus: Bus) -> Check:
-    """Return the check that the broker of a bus from `open_bus` accepts messages."""
+def build_broker_check(bus: AmqpBus) -> Check:
+    """Return the check that the broker of a bus accepts messages."""
     return Check("broker", partial(_probe, bus))
 
 
-def _probe(bus: Bus) -> str:
-    """Send a message to an agent that does not exist. A broker that works returns it as undeliverable."""
+def _probe(bus: AmqpBus) -> str:
     try:
-        bus.cast(calls.refresh_hosts, calls.RefreshHosts(), to="readiness check")
-    except NoConsumer:
-        pass
+        bus.ping()
     except BrokerUnavailable:
         return UNREACHABLE
     return OK

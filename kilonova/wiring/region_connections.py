@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kilonova.bus import notifications
 from kilonova.bus.interface import BrokerUnavailable, Bus
@@ -41,6 +41,9 @@ from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.process_components import Clients, build_clients
 from kilonova.wiring.service_users import ServiceUsers
 
+if TYPE_CHECKING:
+    from kilonova.bus.amqp import AmqpBus
+
 LOG = logging.getLogger(__name__)
 
 
@@ -63,7 +66,7 @@ class RegionConnections:
     databases: list[Database]
     cells: Cells
     bus: CellBuses
-    own_bus: Bus
+    own_bus: AmqpBus
     clients: Clients
     directory: AgentDirectory
     clock: SharedClock
@@ -190,7 +193,7 @@ def open_local_cell(conf: Any) -> RegionConnections:
 
 
 def _assemble(
-    conf: Any, opened: list[Database], cells: Cells, bus: CellBuses, own: Bus, *, of_region: bool
+    conf: Any, opened: list[Database], cells: Cells, bus: CellBuses, own: AmqpBus, *, of_region: bool
 ) -> RegionConnections:
     down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
     directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)

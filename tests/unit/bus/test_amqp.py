@@ -128,6 +128,20 @@ def test_connecting_to_a_broker_needs_no_consumer(bus: AmqpBus) -> None:
         bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
 
 
+def test_pings_of_the_broker_do_not_change_the_results_of_other_messages(bus: AmqpBus) -> None:
+    bus.ping()
+    with pytest.raises(NoConsumer):
+        bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
+
+
+@pytest.mark.full
+def test_a_ping_fails_without_a_broker() -> None:
+    bus = AmqpBus(load([], {"transport_url": "rabbit://nobody:x@127.0.0.1:1/"}), for_clients=True)
+    with pytest.raises(BrokerUnavailable):
+        bus.ping()
+    bus.close()
+
+
 def test_a_server_answers_pings_if_they_are_enabled(bus: AmqpBus, rabbit_url: str, tmp_path: Path) -> None:
     (file := tmp_path / "kilonova.conf").write_text("[DEFAULT]\nrpc_ping_enabled = true\n")
     pinged = AmqpBus(load([file], {"transport_url": rabbit_url}))
