@@ -13,7 +13,7 @@ from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cloud_status import get_database_label
 from kilonova.compute.notifications.server_changes import watch_servers
-from kilonova.conductor import adoption, cloud_metrics, metrics
+from kilonova.conductor import adoption, cloud_metrics
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.broker_outage import BrokerOutageMonitor
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
@@ -34,7 +34,8 @@ from kilonova.sql.engine import Database
 from kilonova.wiring.broker import build_broker_check
 from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.host_monitor import create_host_monitor
-from kilonova.wiring.monitoring import Monitor, create_meters
+from kilonova.wiring.metrics import create_conductor_meters
+from kilonova.wiring.monitoring import Monitor
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
 from kilonova.wiring.service_roles import RoleCheck
@@ -99,7 +100,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
         handlers |= adoption.build_handlers(api, database)
         parts += _create_cell_jobs(conf, api, database, conductor_name, notifier)
-    process_meters = create_meters(conf, metrics.METRICS, cloud_metrics.METRICS)
+    process_meters = create_conductor_meters(conf)
     reconcilers = ReconcilerLoop(
         api, meters=process_meters, report_only=partial(takeover.is_unfinished, shared.cells.api)
     )

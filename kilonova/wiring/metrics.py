@@ -1,4 +1,4 @@
-"""The list of all Prometheus metrics, and the metric registry of an all-in-one cloud."""
+"""The list of all Prometheus metrics, and the registries of an all-in-one cloud and of a conductor."""
 
 from __future__ import annotations
 
@@ -30,3 +30,9 @@ TABLES: Final = {
 def create_meters(conf: Any) -> Meters:
     """Create the registry of an all-in-one cloud, which has no separate agent. Raises MetricsDirectoryMissing."""
     return monitoring.create_meters(conf, *(rows for rows in TABLES.values() if rows is not agent.METRICS))
+
+
+def create_conductor_meters(conf: Any) -> Meters:
+    """Create the registry of a conductor: all metrics but those of other services. Raises MetricsDirectoryMissing."""
+    others = (http.METRICS, placement.METRICS, scheduler.METRICS, agent.METRICS)
+    return monitoring.create_meters(conf, *(rows for rows in TABLES.values() if rows not in others))
