@@ -248,7 +248,7 @@ def deployment(
 
     Without `cells` there is one, on the virtual host of all, and two processes of each service. Each of `cells` has a
     virtual host and a database of its own, a conductor and an agent. transport_url: instead of a new virtual host.
-    more: further lines of the configuration. services: adds other processes than two of each.
+    more: further lines of the configuration. services: adds other processes than two of each, or more to cells.
     """
     with ExitStack() as stack:
         if kind in SERVERS:
@@ -278,7 +278,7 @@ def deployment(
             stack.callback(end, [peer])
         if cells:
             _with_cells(made, transports)
-        else:
+        if services or not cells:
             (services or add_two_of_each)(made)
         for process in made.processes.values():  # at once, as after a power cut
             process.start()

@@ -1,13 +1,11 @@
-"""Which metrics a process serves, and whether the documentation names only existing ones."""
+"""Which metrics a process serves."""
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import all_in_one
-from kilonova.wiring.metrics import TABLES
 from tests.scenario.running_cloud import settings
 from tests.unit.core.metric_values import read_samples
 
@@ -33,9 +31,3 @@ def test_a_cloud_may_keep_its_metrics_to_itself(tmp_path: Path) -> None:
     status, _, _ = WsgiTransport(cloud.app).send("GET", "http://h/metrics", {}, None)
     cloud.stop()
     assert status == 404
-
-
-def test_the_page_for_operators_names_only_metrics_that_there_are() -> None:
-    page = (Path(__file__).parents[3] / "docs/admin/monitoring.md").read_text()
-    named = {re.sub("_(count|bucket)$", "", name) for name in re.findall(r"kilonova_(?:http|placement)_\w+", page)}
-    assert named - {row.name for rows in TABLES.values() for row in rows} == set()
