@@ -6,7 +6,7 @@ from typing import Final
 
 from oslo_config import cfg
 
-PORTS: Final = {
+_PORTS: Final = {
     "api": "Monitoring port of the Compute API, which then serves no metrics on its API port.",
     "placement": "Monitoring port of Placement, which then serves no metrics on its API port.",
     "metadata": "Monitoring port of the metadata service, which never serves metrics on the port for guests.",
@@ -34,6 +34,6 @@ OPTS = (
     cfg.HostAddressOpt("conductor_host", default="$listen", help="Address of a conductor's monitoring port."),
     *(
         cfg.PortOpt(f"{process}_port", min=1, help=f"{text} It serves /livez, /readyz and /metrics; unset disables it.")
-        for process, text in PORTS.items()
+        for process, text in _PORTS.items()
     ),
 )

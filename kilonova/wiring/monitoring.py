@@ -36,10 +36,15 @@ def create_meters(conf: Any, *tables: Iterable[Metric]) -> Meters:
     return meters
 
 
-def get_port(conf: Any, process: str) -> int | None:
-    """Return the configured monitoring port of a process, if any."""
-    port: int | None = getattr(conf.prometheus, f"{process}_port", None)
-    return port
+def get_ports(conf: Any) -> dict[str, int]:
+    """Return the monitoring ports that are configured, by process."""
+    options = conf.prometheus
+    ports = {
+        "api": options.api_port, "placement": options.placement_port, "metadata": options.metadata_port,
+        "consoleproxy": options.consoleproxy_port, "embedded": options.embedded_port,
+        "conductor": options.conductor_port, "scheduler": options.scheduler_port, "agent": options.agent_port,
+    }  # fmt: skip
+    return {process: port for process, port in ports.items() if port is not None}
 
 
 class Monitor:
@@ -55,7 +60,7 @@ class Monitor:
         self, conf: Any, process: str, meters: Meters, list_checks: Callable[[], Iterable[Check]] = tuple
     ) -> None:
         self._process, self._meters, self._interval = process, meters, conf.prometheus.refresh_interval
-        self._has_port = get_port(conf, process) is not None
+        self._has_port = process in get_ports(conf)
         self._readiness = Readiness(list_checks)
         self._collected: dict[Callable[[], Iterable[Sample]], tuple[Sample, ...]] = {}
         self._stopping = threading.Event()
@@ -181,7 +186,7 @@ class MonitoringPort:
         self._server: HttpServer | None = None
         self._monitor: Monitor | None = None
         self._try_to_start = try_to_start
-        if (first := get_port(conf, process)) is None:
+        if (first := get_ports(conf).get(process)) is None:
             return
         self._monitor = Monitor(conf, process, create_meters(conf))
         host = conf.prometheus.conductor_host if process == "conductor" else conf.prometheus.listen

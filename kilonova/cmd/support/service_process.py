@@ -170,7 +170,11 @@ def run_reload_loop(reload: Callable[[], None], reload_requested: SignalEvent) -
 
 
 def _start_with_retries(
-    name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent, on_wait: Callable[[str], None]
+    name: str,
+    conf: Any,
+    build: Callable[[Any], Cloud],
+    stopped: SignalEvent,
+    on_wait: Callable[[str], None] = lambda _cause: None,
 ) -> Cloud | None:
     """Build and start the service, retrying while a dependency is down. Return None if a signal comes first.
 

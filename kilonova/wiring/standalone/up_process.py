@@ -14,7 +14,6 @@ from functools import partial
 from typing import Any
 
 from kilonova.api.compute.operations import OPS as COMPUTE_OPS
-from kilonova.conf import prometheus
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.config_files import read_assignments
 from kilonova.conf.load import ConfigError, load
@@ -31,7 +30,7 @@ from kilonova.metadata import openstack
 from kilonova.wiring import drivers
 from kilonova.wiring.consoleproxy import ALL_IN_ONE_PATH, build_console_url_options
 from kilonova.wiring.embedded import build_streamed_router
-from kilonova.wiring.monitoring import get_port
+from kilonova.wiring.monitoring import get_ports
 from kilonova.wiring.process_components import Cloud, send_error, strip_path_prefix
 from kilonova.wiring.standalone.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
 from kilonova.wiring.standalone.process_wide_objects import SharedResources
@@ -65,7 +64,7 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         settings.checked()
         log.setup(conf, "kilonova")
         findings.log()
-        if ports := [f"{process}_port" for process in prometheus.PORTS if get_port(conf, process)]:
+        if ports := [f"{process}_port" for process in get_ports(conf)]:
             LOG.warning("[prometheus] %s: no effect, because `kilonova up` has only one port", ", ".join(ports))
         tracing.setup(conf, "kilonova")
 

@@ -4,6 +4,7 @@ import dataclasses
 
 import pytest
 
+from kilonova import __version__
 from kilonova.agent.inventory import (
     build_host_report,
     build_provider,
@@ -82,7 +83,7 @@ def test_a_disk_reserve_rounds_up() -> None:
 def test_reported_usage_begins_at_what_is_reserved() -> None:
     report = build_host_report(IDENTITY, STATE, Usage(guests=2, vcpus=3, memory_mb=1000, disk_gb=20), SETTINGS)
     assert (report.vcpus_used, report.memory_mb_used, report.local_gb_used, report.running_vms) == (3, 1512, 20, 2)
-    assert report.stats == {"num_instances": 2}
+    assert report.stats == {"num_instances": 2, "kilonova_release": __version__}
     assert fingerprint_report(report) != fingerprint_report(build_host_report(IDENTITY, STATE, Usage(), SETTINGS))
 
 

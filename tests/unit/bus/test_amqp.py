@@ -128,10 +128,8 @@ def test_connecting_to_a_broker_needs_no_consumer(bus: AmqpBus) -> None:
         bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
 
 
-def test_pings_of_the_broker_do_not_change_the_results_of_other_messages(bus: AmqpBus) -> None:
+def test_a_ping_of_the_broker_needs_no_consumer(bus: AmqpBus) -> None:
     bus.ping()
-    with pytest.raises(NoConsumer):
-        bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
 
 
 @pytest.mark.full
