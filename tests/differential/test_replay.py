@@ -9,7 +9,7 @@ from tests.differential.suites import RESPONSE_SUITES, get_cases
 
 pytestmark = pytest.mark.integration
 
-SAMPLE = ("protocol", "aliases-and-removed", "keys-and-groups", "server-devices", "sequences")
+SAMPLE = ("protocol", "aliases-and-removed", "keys-and-groups")
 """The suites that every change must pass. The others are in the full tier."""
 SUITES = [pytest.param(suite, marks=() if suite in SAMPLE else pytest.mark.full) for suite in RESPONSE_SUITES]
 
