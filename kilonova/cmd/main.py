@@ -36,7 +36,7 @@ GROUPS = (
         "up": "start a whole cloud in one process",
         "env": "print the variables that point OpenStack clients at the cloud",
         "page": "open the cloud's web UI as its administrator",
-        "status": "show whether the cloud is running, and its address",
+        "status": "show the state and the problems of a cloud",
         "down": "stop the cloud and keep its data",
         "cloud-file": "write a file for `up --cloud-file` from any OpenStack cloud",
         "backup": "copy the cloud to a directory, even while it runs",

@@ -19,7 +19,6 @@ from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.core import json
 from kilonova.core.errors import KilonovaError
-from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import mount
 from kilonova.http.error_format import REASONS
 from kilonova.http.links import get_link_base, with_link_prefix
@@ -172,10 +171,9 @@ def mount_apps(
     apps: Mapping[str, WsgiApp],
     ready: Callable[[], bool],
     otherwise: WsgiApp | None = None,
-    meters: Meters = OFF,
     base_url: str | None = None,
 ) -> WsgiApp:
-    """Combine WSGI applications, each under `/<name>`, and add `/healthz` and, if enabled, `/metrics`.
+    """Combine WSGI applications, each under `/<name>`, and add `/healthz`.
 
     otherwise: handles all other paths.
     base_url: the base of links in responses; None to use the request's.
@@ -188,8 +186,6 @@ def mount_apps(
             if ready():
                 return send_json(start_response, "200 OK", {"status": "ok"})
             return send_json(start_response, "503 Service Unavailable", {"status": "starting or stopping"})
-        if path == "/metrics" and meters.on:
-            return meters(environ, start_response)
         if otherwise is not None:
             return otherwise(environ, start_response)
         if path in ("", "/"):

@@ -109,6 +109,7 @@ def test_a_waiting_workflow_names_its_host_and_becomes_a_problem(here, command, 
     assert later["problems"] == ["Too long a wait for host sim-0001: 1 workflow."]
     assert later["workflows"][0]["since"] == row["since"]
     wait_for_gauges(here, {("kilonova_workflows", "cell1 waiting"): 1})
+    assert read_samples(here.cloud.app)["kilonova_scheduler_decisions_total", "placed"] >= 1
     assert read_samples(here.cloud.app)["kilonova_oldest_workflow_age_seconds", "cell1 power"] > 0
     here.admin.ok("DELETE", f"/faults/{fault['id']}", service=LAB)
     wait_for_status(here.admin, server, "PAUSED")

@@ -57,6 +57,7 @@ from kilonova.placement import app as placement
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.db_sync import prepare as prepare_placement
+from kilonova.scheduler.metrics import measure_decisions
 from kilonova.scheduler.plugin_data_loading import ExternalServices
 from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql import connectivity, denormalized_table_checks
@@ -163,7 +164,7 @@ def assemble(
     for database in dbs.opened:
         database.on_announced = shared.waits.notify_task_ended if shared.waits else None
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
-    root.app = mount_apps(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
+    root.app = mount_apps(apps, lambda: cloud.ready, base_url=settings.base_url)
     root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings, clients)
     return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, list(agent.hosts))
 
@@ -315,7 +316,7 @@ def _create_control_plane(
         notifier,
         Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval, notifier),
         *scheduling.parts,
-        Part(lambda: bus.serve("scheduler", scheduling.handlers), bus.close),
+        Part(lambda: bus.serve("scheduler", measure_decisions(scheduling.handlers, process_meters)), bus.close),
         Part(lambda: crash_safe_call.release_all(api), lambda: None),  # no other process serves requests
         Part(lambda: conductor.start(bus, handlers), conductor.close),
         reconcilers,
