@@ -226,3 +226,45 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, at: update}
             exp_annotations: {summary: "A bug made Placement rebuild its snapshot. No requests failed. Please report the traceback in the log."}
+  - interval: 1m
+    input_series:
+      - {series: 'kilonova_ha_recoveries{status="unfenced"}', values: 0 1x9}
+      - {series: 'kilonova_ha_recoveries{status="done"}', values: 1x9}
+    alert_rule_test:
+      - {alertname: KilonovaRecoveryNeedsOperator, eval_time: 1m}
+      - alertname: KilonovaRecoveryNeedsOperator
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, status: unfenced}
+            exp_annotations: {summary: "The recovery of a host is unfenced. `kilonova ha status` names the reason."}
+  - interval: 1m
+    input_series:
+      - {series: 'kilonova_ha_paused', values: 1x250}
+    alert_rule_test:
+      - {alertname: KilonovaFencingPaused, eval_time: 239m}
+      - alertname: KilonovaFencingPaused
+        eval_time: 241m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Fencing has been paused for four hours, so no failed host is recovered. See `kilonova ha resume`."}
+  - interval: 1m
+    input_series:
+      - {series: 'kilonova_ha_fence_attempts_total{result="failed"}', values: 0x5 1x5}
+      - {series: 'kilonova_ha_fence_attempts_total{result="off"}', values: 0 1x9}
+    alert_rule_test:
+      - {alertname: KilonovaFenceDeviceFails, eval_time: 5m}
+      - alertname: KilonovaFenceDeviceFails
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "A fence device has failed. `kilonova doctor` checks them all."}
+  - interval: 1m
+    input_series:
+      - {series: 'kilonova_rebalance_unfinished', values: 1x730}
+    alert_rule_test:
+      - {alertname: KilonovaRebalancingUnfinished, eval_time: 719m}
+      - alertname: KilonovaRebalancingUnfinished
+        eval_time: 721m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Rebalancing has been running or paused for twelve hours. See `kilonova rebalance --help`."}

@@ -70,6 +70,32 @@ groups:
         annotations:
           summary: "The agent at {{ $labels.instance }} runs, but no conductor acknowledges its heartbeats."
 
+  - name: kilonova-recovery-and-rebalancing
+    rules:
+      - alert: KilonovaRecoveryNeedsOperator
+        expr: max by (status) (kilonova_ha_recoveries{status=~"responding|held|unfenced|incomplete"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The recovery of a host is {{ $labels.status }}. `kilonova ha status` names the reason."
+      - alert: KilonovaFencingPaused
+        expr: max(kilonova_ha_paused) > 0
+        for: 4h
+        labels: {severity: warning}
+        annotations:
+          summary: Fencing has been paused for four hours, so no failed host is recovered. See `kilonova ha resume`.
+      - alert: KilonovaFenceDeviceFails
+        expr: sum(increase(kilonova_ha_fence_attempts_total{result="failed"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A fence device has failed. `kilonova doctor` checks them all.
+      - alert: KilonovaRebalancingUnfinished
+        expr: max(kilonova_rebalance_unfinished) > 0
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: Rebalancing has been running or paused for twelve hours. See `kilonova rebalance --help`.
+
   - name: kilonova-workflows
     rules:
       - alert: KilonovaWorkflowStuck

@@ -16,8 +16,10 @@ from kilonova import __version__
 from kilonova.cells.cell_databases import API, CELL0, Cells
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
+from kilonova.compute.ha.transitions import NEEDS_OPERATOR
 from kilonova.core import clock, liveness
-from kilonova.db.queries import cloud_overview, cloud_status, journal, services
+from kilonova.db.queries import cloud_overview, cloud_status, host_recoveries, journal, services
+from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.services import Service
 from kilonova.sql.connection import Connection
@@ -26,6 +28,7 @@ Doc = dict[str, Any]
 WaitingWorkflow = cloud_status.WaitingWorkflow
 DescribeWait = Callable[[WaitingWorkflow], Doc]
 
+_SECTIONS: Final = ("cells", "services", "agents", "hosts", "recoveries", "workflows")
 MAX_HOSTS: Final = 1000  # per cell
 MAX_WORKFLOWS: Final = 100  # per database
 
@@ -53,15 +56,16 @@ class _Reader:
     def _read_services(self, connection: Connection) -> dict[str, list[Doc]]:
         rows = services.list_services(connection)
         hosts = [row for row in rows if row.binary == COMPUTE]
-        releases = cloud_status.get_releases(connection)
+        releases, own_releases = cloud_status.get_releases(connection), cloud_status.get_service_releases(connection)
         counts = Counter((self._get_state(row), releases.get(row.host), row.version) for row in hosts)
         return {
-            "services": [self._format_service(row) for row in rows if row.binary != COMPUTE],
+            "services": [self._format_service(row, own_releases.get(row.id)) for row in rows if row.binary != COMPUTE],
             "agents": [
                 {"cell": self.cell, "state": state, "release": release, "service_version": version, "hosts": number}
                 for (state, release, version), number in counts.items()
             ],
             "hosts": list(self._iter_unavailable_hosts(connection, hosts)),
+            "recoveries": [self._format_recovery(row) for row in host_recoveries.list_current(connection)],
         }
 
     def _iter_unavailable_hosts(self, connection: Connection, hosts: Sequence[Service]) -> Iterator[Doc]:
@@ -90,14 +94,25 @@ class _Reader:
             return "forced down" if row.forced_down else "down"
         return "up" if liveness.is_up(row.last_seen_up, self.now, self.down_time) else "presumed up"
 
-    def _format_service(self, row: Service) -> Doc:
+    def _format_service(self, row: Service, release: str | None) -> Doc:
         return {
             "binary": row.binary,
             "host": row.host,
             "cell": self.cell,
             "state": self._get_state(row),
+            "release": release,
             "service_version": row.version,
             "last_heartbeat": clock.iso_z(row.last_seen_up),
+        }
+
+    def _format_recovery(self, row: Recovery) -> Doc:
+        return {
+            "host": row.host,
+            "cell": self.cell,
+            "status": row.status,
+            "since": clock.iso_z(row.events[-1].time),
+            "reason": row.events[-1].reason,
+            "needs_operator": row.status in NEEDS_OPERATOR,
         }
 
     def _format_workflow(self, row: WaitingWorkflow) -> Doc:
@@ -110,7 +125,7 @@ def read(api: ApiContext, describe_wait: DescribeWait) -> Doc:
     describe_wait: returns the fields that say what a workflow waits for, and since when.
     """
     api.cells.refresh()
-    sections: dict[str, list[Doc]] = {"cells": [], "services": [], "agents": [], "hosts": [], "workflows": []}
+    sections: dict[str, list[Doc]] = {key: [] for key in _SECTIONS}
     for name in api.cells.names():
         label = get_database_label(api.cells, name)
         reader = _Reader(label, clock.utcnow(), api.settings.service_down_time, describe_wait)

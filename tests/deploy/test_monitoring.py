@@ -46,7 +46,7 @@ class Site:
         login = {"AUTH_URL": f"http://127.0.0.1:{self.ports['embedded']}/identity", "PASSWORD": PASSWORD}
         login |= {"USERNAME": "admin", "PROJECT_NAME": "admin", "USER_DOMAIN_ID": "default"}
         variables = {f"OS_{name}": value for name, value in (login | {"PROJECT_DOMAIN_ID": "default"}).items()}
-        return command("status", *words, environment=os.environ | variables)
+        return command("status", "--deployment", *words, environment=os.environ | variables)
 
     def wait_for_problem(self, text, timeout="0"):
         """Return the status as soon as one of its problems contains the text."""

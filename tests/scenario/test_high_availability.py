@@ -76,6 +76,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     assert [status for status, host in moved if host != ONE] == ["ACTIVE", "ACTIVE", "SHUTOFF", "SHUTOFF"]
     assert here.admin.get("/os-migrations")["migrations"][-1]["instance_uuid"] == urgent
     assert command("ha", "status")[0] == 1
+    assert f"problem: Recoveries need an operator: {ONE}." in command("status", "--findings-timeout=0")[1]
 
     here.admin.ok("POST", f"/servers/{local}/metadata", {"metadata": REBUILD})
     code, text = command("ha", "retry", ONE)

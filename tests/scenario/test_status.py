@@ -61,6 +61,7 @@ def changed_column(here, table, where, column, value):
 def test_a_healthy_cloud_has_no_problems_and_is_ready(here, command):
     status = read_status(command)
     assert [status[key] for key in ("problems", "notes", "hosts", "workflows", "findings")] == [[]] * 5
+    assert {row["release"] for row in status["services"]} == {status["api"]["release"]}
     assert {(row["binary"], row["state"]) for row in status["services"]} == {
         ("nova-conductor", "up"),
         ("nova-scheduler", "up"),
@@ -140,19 +141,15 @@ def test_mixed_versions_are_pointed_out(here, command):
     ("variables", "words", "source"),
     [
         ({}, "", "directory"),
-        ({"OS_CLOUD": "kilonova"}, "", "directory"),
-        ({"OS_AUTH_URL": "http://own/identity"}, "", "directory"),
         ({"OS_CLOUD": "production"}, "--state-dir elsewhere", "directory"),
-        ({"OS_CLOUD": "production"}, "", "API"),
-        ({"OS_AUTH_URL": "http://other/identity"}, "", "API"),
+        ({"OS_CLOUD": "production"}, "", "directory"),
+        ({"OS_AUTH_URL": "http://other/identity"}, "--deployment", "API"),
         ({}, "--os-cloud kilonova-admin", "API"),
         ({}, "--region two", "API"),
         ({}, "--findings-timeout 0", "API"),
     ],
 )
-def test_the_state_directory_is_shown_unless_another_cloud_is_selected(variables, words, source, tmp_path, monkeypatch):
-    entry = {"auth": {"auth_url": "http://own/identity"}}
-    (tmp_path / "clouds.yaml").write_text(json.dumps({"clouds": {"kilonova": entry, "kilonova-admin": entry}}))
+def test_the_state_directory_is_shown_unless_an_option_selects_the_api(variables, words, source, tmp_path, monkeypatch):
     for name, value in ({"OS_CLOUD": "", "OS_AUTH_URL": "", state_dir.VARIABLE: str(tmp_path)} | variables).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(status_command, "_show_deployment", lambda _arguments: 4)

@@ -10,6 +10,7 @@ import argparse
 import json
 import math
 import os
+import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,6 @@ from typing import Any
 from kilonova.cmd.support import (
     api_clients,
     cloud_problems,
-    credentials,
     deployment_status,
     pending_findings,
     qemu_guests,
@@ -35,7 +35,10 @@ _FINDINGS_TIMEOUT = 20.0  # seconds
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova status` to its argument parser."""
-    api_clients.add_cloud_options(parser, "the OS_* variables, unless they name the cloud of the state directory")
+    api_clients.add_cloud_options(parser, "the state directory, unless --deployment is given")
+    parser.add_argument(
+        "--deployment", action="store_true", help="ask the API of the cloud that the OS_* variables name"
+    )
     table_output.add_format_option(parser)
     text = f"how long the reconcilers may look for findings; 0 skips them (default: {_FINDINGS_TIMEOUT:g})"
     parser.add_argument("--findings-timeout", type=_parse_seconds, metavar="SECONDS", help=text)
@@ -43,10 +46,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the cloud's status and return the matching exit code."""
-    has_api_options = arguments.os_cloud or arguments.region or arguments.findings_timeout is not None
-    if has_api_options or (arguments.state_dir is None and _is_other_cloud_selected()):
+    if arguments.deployment or arguments.os_cloud or arguments.region or arguments.findings_timeout is not None:
         return _show_deployment(arguments)
-    return _show_state_dir(arguments)
+    code = _show_state_dir(arguments)  # whatever the variables say, because scripts rely on that
+    if code and arguments.state_dir is None and (os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")):
+        print("For the cloud that the OS_* variables name, run: kilonova status --deployment", file=sys.stderr)
+    return code
 
 
 def _parse_seconds(text: str) -> float:
@@ -54,18 +59,6 @@ def _parse_seconds(text: str) -> float:
         if 0 <= (seconds := float(text)) < math.inf:
             return seconds
     raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds from 0")
-
-
-def _is_other_cloud_selected() -> bool:
-    """Return whether the OS_* variables name a cloud other than that of the default state directory."""
-    cloud, auth_url = os.environ.get("OS_CLOUD"), os.environ.get("OS_AUTH_URL")
-    if not cloud and not auth_url:
-        return False
-    try:
-        entry = credentials.read_entry(state_dir.get_default_path(), cloud or credentials.ADMIN)
-    except KilonovaError:
-        return True
-    return not cloud and entry["auth"].get("auth_url") != auth_url
 
 
 def _show_deployment(arguments: argparse.Namespace) -> int:

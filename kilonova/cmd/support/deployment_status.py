@@ -15,7 +15,7 @@ Doc = dict[str, Any]
 
 _MAX_WAIT: Final = 900  # seconds; a longer wait of a workflow is a problem
 _MAX_WAIT_FOR_CONDUCTOR: Final = 30  # seconds; twice a conductor's lease
-_LONG_WORKFLOWS: Final = ("move_batch", "live_migration")
+_LONG_WORKFLOWS: Final = ("move_batch", "recover_host", "live_migration")
 _DOWN: Final = ("down", "forced down")
 
 
@@ -67,6 +67,11 @@ def _find_host_problems(status: Doc) -> Iterator[str]:
         yield f"Drains have failed: {format_list(failed)}."
 
 
+def _find_recovery_problems(status: Doc) -> Iterator[str]:
+    if hosts := [row["host"] for row in status["recoveries"] if row["needs_operator"]]:
+        yield f"Recoveries need an operator: {format_list(hosts)}. See `kilonova ha status HOST`."
+
+
 def _find_workflow_problems(status: Doc) -> Iterator[str]:
     def is_overdue(row: Doc) -> bool:
         if row["waits_for"] == "a conductor":
@@ -88,12 +93,15 @@ SECTIONS: Final = (
     Section("cells", "Databases", {"Cell": "name", "Reachable": "reachable", "Conductors": "conductors",
             "Waiting workflows": "waiting_workflows"}, _find_cell_problems),
     Section("services", "Services", {"Binary": "binary", "Host": "host", "Cell": "cell", "State": "state",
-            "Service version": "service_version", "Last heartbeat": "last_heartbeat"}, _find_service_problems),
+            "Release": "release", "Service version": "service_version", "Last heartbeat": "last_heartbeat"},
+            _find_service_problems),
     Section("agents", "Agents", {"Cell": "cell", "State": "state", "Release": "release",
             "Service version": "service_version", "Hosts": "hosts"}, _find_agent_problems),
     Section("hosts", "Hosts that are down or disabled", {"Host": "name", "Cell": "cell", "State": "state",
             "Disabled": "disabled", "Reason": "reason", "Drain": "drain", "Servers": "servers",
             "Last heartbeat": "last_heartbeat"}, _find_host_problems),
+    Section("recoveries", "Recoveries of hosts", {"Host": "host", "Cell": "cell", "Status": "status", "Since": "since",
+            "Reason": "reason"}, _find_recovery_problems),
     Section("workflows", "Waiting workflows", {"Workflow": "name", "Subject": "subject", "Cell": "cell", "Step": "step",
             "Waits for": "waits_for", "Since": "since", "Error": "error"}, _find_workflow_problems),
     Section("findings", "Findings of reconcilers", {"Reconciler": "reconciler", "ID": "id", "Reason": "reason",
@@ -110,7 +118,7 @@ def list_notes(status: Doc) -> list[str]:
     """Return sentences on mixed versions, which are normal during an upgrade, and on workflows that are not listed."""
     agents = [row for row in status["agents"] if row["state"] not in _DOWN]
     services = [row for row in status["services"] if row["state"] not in _DOWN]
-    releases = {row["release"] or "an earlier one that agents do not report" for row in (status["api"], *agents)}
+    releases = {row["release"] or "an earlier one that is not reported" for row in (status["api"], *agents, *services)}
     versions = {str(row["service_version"]) for row in (status["api"], *agents, *services)}
     mixed = {"releases": releases, "service versions": versions}
     notes = [f"Mixed {kind}: {', '.join(sorted(values))}." for kind, values in mixed.items() if len(values) > 1]

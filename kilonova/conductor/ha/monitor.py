@@ -43,6 +43,8 @@ class HostMonitor(PeriodicJob):
         self._silence = Silence(settings)
         self._started_at, self._idle_until = clock.monotonic(), float("-inf")
         self._attempts: dict[str, Attempt] = {}  # by recovery
+        for result in ("off", "failed"):  # so that the first attempt shows as an increase
+            meters.record(metrics.FENCE_ATTEMPTS, 0, result)
         super().__init__("host-monitor", self.check, settings.interval)
 
     def check(self) -> None:

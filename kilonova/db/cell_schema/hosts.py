@@ -39,6 +39,7 @@ services = sa.Table(
     sa.Column("version", sa.Integer, nullable=False, default=0),
     sa.Column("deleted", sa.Boolean, nullable=False, default=False),
     *timestamps(),
+    sa.Column("kilonova_release", sa.String(64)),  # of a conductor or scheduler; hosts report theirs in `stats`
     sa.UniqueConstraint("host", "binary", "deleted", name="services_host_binary"),
 )
 

@@ -23,6 +23,7 @@ _SERVICE_COUNTS = (
     .group_by(_S.binary, _S.disabled, _S.forced_down, _S.last_seen_up, agents.c.last_seen_up, agents.c.presumed_up_at)
 )
 _STATS = sa.select(compute_nodes.c.host, compute_nodes.c.stats)
+_OWN_RELEASES = sa.select(_S.id, _S.kilonova_release).where(_S.kilonova_release.is_not(None))
 _BATCHES = sa.select(_B.host, _B.kind, _B.status).order_by(_B.id)
 
 
@@ -74,6 +75,11 @@ def count_services(connection: Connection) -> list[ServiceCount]:
 def get_releases(connection: Connection) -> dict[str, str | None]:
     """Return the release of Kilonova that each host has reported; None if its agent is too old to report it."""
     return {host: json.loads(stats).get("kilonova_release") for host, stats in connection.execute(_STATS)}
+
+
+def get_service_releases(connection: Connection) -> dict[int, str]:
+    """Return the release of Kilonova of each conductor and scheduler that records it, by the id of its service."""
+    return {row[0]: row[1] for row in connection.execute(_OWN_RELEASES)}
 
 
 def get_latest_batches(connection: Connection) -> dict[str, tuple[str, str]]:

@@ -12,6 +12,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova import __version__
 from kilonova.core import clock, ids, liveness
 from kilonova.core.errors import NotFound
 from kilonova.db.cell_schema import agents, services
@@ -186,7 +187,7 @@ _OWN_HEARTBEAT = (
 _OWN_START = (
     services.update()
     .where(services.c.id == sa.bindparam("row"))
-    .values(last_seen_up=sa.bindparam("now"), version=sa.bindparam("release"))
+    .values(last_seen_up=sa.bindparam("now"), version=sa.bindparam("release"), kilonova_release=__version__)
 )
 
 
@@ -217,6 +218,7 @@ def _upsert_own(connection: Connection, host: str, binary: str, topic: str, vers
         "topic": topic,
         "version": version,
         "last_seen_up": now,
+        "kilonova_release": __version__,
     }
     key = connection.execute(_INSERT_OWN, values).inserted_primary_key
     return int(key[0]) if key is not None else find_service(connection, host, binary).id
