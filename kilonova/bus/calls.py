@@ -22,6 +22,7 @@ from kilonova.bus.rpc_method import Call
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.eligibility import EligibilityMatrix, FilterSwitch, Subject
+from kilonova.core.scheduling.move_plan import PlannedRebalance, PlanRebalance
 from kilonova.core.scheduling.request_spec import RequestSpec, Selection
 
 # -- messages ----------------------------------------------------------------------------------------------------
@@ -214,9 +215,15 @@ class SimulationResult(msgspec.Struct, frozen=True):
 
 
 class PlanMoves(msgspec.Struct, frozen=True):
-    """A request to plan moving servers one after another, without claiming resources. specs: by server UUID."""
+    """A request to plan moving servers one after another, without claiming resources.
+
+    specs, sources: the request spec and the current host, by server UUID.
+    live: the servers that would be live-migrated from their sources.
+    """
 
     specs: dict[str, RequestSpec]
+    sources: dict[str, str] = {}
+    live: frozenset[str] = frozenset()
 
 
 class PlannedMoves(msgspec.Struct, frozen=True):
@@ -447,6 +454,7 @@ select_destinations = Call(
 )
 simulate_request = Call("simulate_request", "scheduler", Simulate, SimulationResult, kind="call", timeout="long")
 plan_moves = Call("plan_moves", "scheduler", PlanMoves, PlannedMoves, kind="call", timeout="long")
+plan_rebalance = Call("plan_rebalance", "scheduler", PlanRebalance, PlannedRebalance, kind="call", timeout="long")
 measure_capacity = Call("measure_capacity", "scheduler", MeasureCapacity, Capacity, kind="call", timeout="long")
 compute_board = Call("compute_board", "scheduler", ComputeEligibility, EligibilityMatrix, kind="call")
 list_filters = Call("list_filters", "scheduler", ListFilters, FilterList, kind="call")

@@ -46,7 +46,7 @@ def find_candidate_hosts(
         request = replace(request, spec=with_devices(request.spec))
     group_policies.check(request.group, get_plugin_names(pipeline))
     with trace.timed("request filters"):
-        additions = _run_request_filters(pipeline, request, trace)
+        additions = run_request_filters(pipeline, request, trace)
     with trace.timed("candidates"):
         request, candidates = _fetch_candidates(pipeline, request, additions, trace)
     with trace.timed("host states"):
@@ -54,7 +54,8 @@ def find_candidate_hosts(
     return request, candidates, states
 
 
-def _run_request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> Additions:
+def run_request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> Additions:
+    """Return the constraints that the enabled request filters add to the query."""
     total = Additions()
     for row in pipeline.request_filters:
         if not row.enabled(request.settings):
@@ -169,7 +170,7 @@ def get_host_list(
     renew: rebuild the list even if it is cached.
     """
     with trace.timed("request filters"):
-        additions = _run_request_filters(pipeline, request, trace)
+        additions = run_request_filters(pipeline, request, trace)
     trace.query = to_query(request.spec, additions, limit=request.candidate_limit)
     key = lists.build_key(trace.query, request)
     cached = None if renew else lists.get(key)

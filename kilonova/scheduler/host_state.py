@@ -292,7 +292,7 @@ def _subtract_claims(state: HostState, usage: Mapping[str, ProviderUsage], unrep
         num_io_ops=state.num_io_ops + unreported.servers,
     )
     for guest in unreported.guests:
-        state = _subtract_hardware(state, guest)
+        state = subtract_hardware(state, guest)
     return state
 
 
@@ -314,10 +314,10 @@ def consume(state: HostState, flavor: FlavorSpec, guest: HardwareRequest = NO_HA
     guest: the server's NUMA topology and PCI requests. The flavor's root disk is subtracted even when the server boots
     from a volume.
     """
-    return add_servers(_subtract_hardware(state, guest), flavor, 1)
+    return add_servers(subtract_hardware(state, guest), flavor, 1)
 
 
-def _subtract_hardware(state: HostState, guest: HardwareRequest) -> HostState:
+def subtract_hardware(state: HostState, guest: HardwareRequest) -> HostState:
     """Return the state minus the NUMA cells and PCI devices that the guest takes; unchanged if it does not fit."""
     if not guest:
         return state

@@ -31,19 +31,22 @@ from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.eligibility import EligibilityMatrix, OmittedCounts
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
+from kilonova.core.scheduling.move_plan import PlannedRebalance, PlanRebalance
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import host_state, pipeline, pipeline_components
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.decision_trace import RecentTraces, Trace, TraceSink, record_failure
-from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, move_plan, simulation
+from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, simulation
 from kilonova.scheduler.explain.decision_report import build_decision
-from kilonova.scheduler.filters.other_servers_filter import DIFFERENT_HOST_HINT, SAME_HOST_HINT
+from kilonova.scheduler.filters.other_servers_filter import list_hinted_servers
 from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
 from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
+from kilonova.scheduler.planner import planner, rebalancing
+from kilonova.scheduler.planner.requests import PlanInputs
 from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
 from kilonova.scheduler.ranked_hosts_cache import HostListCache, IncrementalPlacementClient
 from kilonova.scheduler.request import GroupState, Request, group_of
@@ -188,7 +191,7 @@ class Scheduler:
             loader.settings,
             self._hosts.get_snapshot(),
             group=self._load_group(spec),
-            hosts_of=self._hosts.get_server_hosts(_list_hinted_servers(spec)),
+            hosts_of=self._hosts.get_server_hosts(list_hinted_servers(spec)),
             around=loader.load(ctx, spec),
         )
 
@@ -215,7 +218,22 @@ class Scheduler:
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
         """Choose destination hosts for a series of server migrations, without claiming the hosts."""
-        return move_plan.plan(self._pipeline, message.specs, partial(self._build_request, ctx), self._get_activity())
+        return planner.plan_moves(self._get_plan_inputs(ctx), message)
+
+    def plan_rebalance(self, ctx: Context, message: PlanRebalance) -> PlannedRebalance:
+        """Choose the migrations that spread or pack servers, without claiming their hosts."""
+        return rebalancing.plan_rebalance(self._get_plan_inputs(ctx), message)
+
+    def _get_plan_inputs(self, ctx: Context) -> PlanInputs:
+        return PlanInputs(
+            self._pipeline,
+            self._settings,
+            self._hosts.get_snapshot(),
+            self._get_activity(),
+            partial(self._context.load, ctx),
+            partial(group_hosts.list_member_hosts, self._databases),
+            self._hosts.get_server_hosts,
+        )
 
     def capacity(self, ctx: Context, message: MeasureCapacity) -> Capacity:
         """Return how many more servers with this request spec fit. Nothing is claimed."""
@@ -265,8 +283,3 @@ def _has_missing_heartbeats(snapshot: HostSnapshot, activity: HostActivity) -> b
     """Return whether an enabled host is down only because it has no recent heartbeat."""
     is_alive = host_state.liveness(snapshot, activity)
     return not all(row.service_disabled or row.forced_down or is_alive(row) for row in snapshot.hosts.values())
-
-
-def _list_hinted_servers(spec: RequestSpec) -> list[str]:
-    """Return the servers that the hints `different_host` and `same_host` name."""
-    return [server for hint in (DIFFERENT_HOST_HINT, SAME_HOST_HINT) for server in spec.scheduler_hints.get(hint, ())]

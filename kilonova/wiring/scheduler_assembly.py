@@ -56,6 +56,7 @@ def create_scheduler(
         "hosts_changed": scheduler.hosts_changed,
         "simulate_request": scheduler.simulate,
         "plan_moves": scheduler.plan_moves,
+        "plan_rebalance": scheduler.plan_rebalance,
         "measure_capacity": scheduler.capacity,
         "compute_board": scheduler.compute_board,
         "list_filters": scheduler.filters,

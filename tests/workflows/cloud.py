@@ -235,6 +235,7 @@ class Cloud:
             {
                 "select_destinations": scheduler.select_destinations,
                 "plan_moves": scheduler.plan_moves,
+                "plan_rebalance": scheduler.plan_rebalance,
                 "hosts_changed": scheduler.hosts_changed,
             },
         )

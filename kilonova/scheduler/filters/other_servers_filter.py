@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
 DIFFERENT_HOST_HINT, SAME_HOST_HINT = "different_host", "same_host"
+
+
+def list_hinted_servers(spec: RequestSpec) -> list[str]:
+    """Return the servers that the hints `different_host` and `same_host` name."""
+    return [server for hint in (DIFFERENT_HOST_HINT, SAME_HOST_HINT) for server in spec.scheduler_hints.get(hint, ())]
 
 
 def _prepare_different_host(request: Request) -> Check | None:

@@ -17,6 +17,7 @@ from kilonova.compute.servers import port_binding
 from kilonova.compute.servers.actions import HostDown
 from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import Invalid
+from kilonova.core.scheduling.move_plan import find_hypervisor_mismatch
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Done
@@ -80,10 +81,8 @@ def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
     source, destination = (
         hosts.get_node(api, host or "") for host in (get_source_host(run), get_destination_host(run))
     )
-    if source is None or destination is None or destination.hypervisor_type != source.hypervisor_type:
-        raise DestinationUnsuitable(why="the destination has another type of hypervisor")
-    if destination.hypervisor_version < source.hypervisor_version:
-        raise DestinationUnsuitable(why="the destination has an older hypervisor")
+    if (mismatch := find_hypervisor_mismatch(source, destination)) is not None:
+        raise DestinationUnsuitable(why=mismatch)
 
 
 def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
