@@ -70,6 +70,7 @@ GROUPS = (
         "cell": "register cells, and add new hosts to them",
         "host": "drain a host for maintenance, and move its servers back",
         "ha": "fence failed hosts and restart their servers elsewhere",
+        "rebalance": "migrate servers to even the loads of hosts, or to empty hosts",
         "aggregates": "check host aggregates for mistakes; sync them to Placement",
         "reconcile": "list the automatic repairs and their findings, or apply them",
         "nova-commands": "create nova-compute and Nova's other programs for installers",

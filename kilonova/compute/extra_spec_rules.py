@@ -159,9 +159,11 @@ SPEC_RULES: Final[tuple[SpecRule, ...]] = (
 
 HA: Final = "kilonova:ha"
 HA_PRIORITY: Final = "kilonova:ha_priority"
+REBALANCE: Final = "kilonova:rebalance"
 OWN_RULES: Final[Mapping[str, Validator]] = {
     HA: one_of("off", "restart", "rebuild"),
     HA_PRIORITY: integer(0, 100),
+    REBALANCE: boolean,
 }
 """Kilonova's own keys, which a server's metadata can override."""
 _SEPARATORS: Final = re.compile(r"\W")

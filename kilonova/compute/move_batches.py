@@ -1,5 +1,7 @@
 """Batch migrations: a drain migrates all servers off a host, and a restore migrates them back.
 
+The batches of a rebalancing, which `compute.rebalance` starts, make the moves of a plan.
+
 KINDS defines, for each kind of batch, which servers are migrated, in which direction and by which server action. The
 workflow in `workflows.moves.batch` runs the migrations.
 """
@@ -7,25 +9,27 @@ workflow in `workflows.moves.batch` runs the migrations.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
-from typing import Final
-
-from msgspec.structs import replace
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
 
 from kilonova.bus.calls import PlanMoves, plan_moves
-from kilonova.compute import hosts, services
+from kilonova.compute import hosts, move_limits, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.extra_spec_rules import OWN_RULES, REBALANCE
 from kilonova.compute.notifications import resources
 from kilonova.compute.servers import actions, migration_setup, resize
+from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.migration_setup import Move
-from kilonova.core import ids, states
+from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound
+from kilonova.core.errors import Conflict, Forbidden, NotFound
+from kilonova.core.image_properties import is_true
 from kilonova.core.server import Server
-from kilonova.db.queries import host_workload, journal, move_batches, servers
+from kilonova.db.queries import host_workload, journal, move_batches, move_planning, servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.move_batches import UNFINISHED, Batch, Member
+from kilonova.db.queries.move_planning import MoveFacts
 from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.db.queries.services import Service, set_disabled
 from kilonova.sql.connection import Connection
@@ -36,6 +40,9 @@ Authorize = Callable[[str, Server], None]
 
 DEFAULT_PARALLEL: Final = 2
 """Default number of concurrent moves: one is prepared while the other transfers."""
+BUSY_TIMEOUT_S: Final = 600.0
+"""Seconds that a batch waits for another action on one of its servers to finish."""
+_WAITS: Final = f" A drain waits up to {BUSY_TIMEOUT_S / 60:.0f} minutes for that to end."
 
 
 class BatchNotFound(NotFound):
@@ -72,19 +79,23 @@ class MoveMethod:
 
 @dataclass(frozen=True, slots=True)
 class BatchKind:
-    """The definition of a kind of batch migration: a host drain, or a restore that moves the servers back.
+    """The definition of a kind of batch migration: a host drain, a restore, or the goal of a rebalancing.
 
     chosen: a function of (connection, host) that returns the servers to migrate, as names by UUID. It is called again
         while the batch runs.
     ways: the migration method (live or cold) for each vm_state.
     inwards: True if the host is the destination, and gets enabled. False if it is the source, and gets disabled.
     cross_cell: the servers may move to other cells, which the policy must allow for each of them.
+    planned: the batch has no host, and begins with the source and destination of each server. Servers can opt out.
+    empties: a move is of use only if its source becomes empty.
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]
     ways: Mapping[str, MoveMethod]
     inwards: bool = False
     cross_cell: bool = False
+    planned: bool = False
+    empties: bool = False
 
 
 def _list_servers_on_host(connection: Connection, host: str) -> dict[str, str]:
@@ -112,7 +123,14 @@ KINDS: Final = {
     "drain": BatchKind(_list_servers_on_host, _WITHOUT_DOWNTIME),
     "cross-cell-drain": BatchKind(_list_servers_on_host, _ONLY_COLD, cross_cell=True),
     "restore": BatchKind(_list_drained_servers, _WITHOUT_DOWNTIME, inwards=True),
+    "spread": BatchKind(lambda _connection, _host: {}, _WITHOUT_DOWNTIME, planned=True),
+    "pack": BatchKind(lambda _connection, _host: {}, _WITHOUT_DOWNTIME, planned=True, empties=True),
 }
+_ACTIONS_WITHOUT_SHARES: Final = {
+    row.name: replace(row, refuses=tuple(feature for feature in row.refuses if feature is not SHARES))
+    for row in (actions.ROWS[_LIVE.action], actions.ROWS[_COLD.action])
+}
+"""The actions for servers that are known to have no shares, which saves queries for each server of a plan."""
 STATUS_BY_COMMAND: Final = {"pause": "paused", "resume": "running", "cancel": "cancelling"}
 """Maps each command for an unfinished batch to the resulting status. Moves in progress run to completion."""
 
@@ -128,18 +146,44 @@ _REMEDIES: Final = {
 }
 
 
-def find_obstacle(api: ApiContext, ctx: Context, kind: BatchKind, server: Server) -> str | None:
-    """Return why a server cannot be moved off a drained host or back to it, or None if it can.
+class Hindrance(NamedTuple):
+    """Why a server cannot move now. temporary: a batch waits for it to end."""
 
-    A task in progress is no obstacle, because the move waits for it.
-    """
+    reason: str
+    temporary: bool = False
+
+
+def find_hindrance(
+    api: ApiContext, ctx: Context, kind: BatchKind, server: Server, facts: MoveFacts
+) -> Hindrance | None:
+    """Return why a batch cannot start a server's move now, or None if it can. Plans and batches both call this."""
+    if kind.planned and (reason := _find_opt_out(server)):
+        return Hindrance(reason)
+    if server.task_state is not None:
+        return Hindrance(f"Its task_state is {server.task_state}.", temporary=True)
     if server.vm_state not in kind.ways:
-        return f"Its vm_state is {server.vm_state}: {_REMEDIES.get(server.vm_state, 'change that')} first."
-    try:
-        actions.check(api, actions.ROWS[kind.ways[server.vm_state].action], replace(server, task_state=None), ctx)
-    except (Conflict, Invalid) as error:
-        return error.text
+        return Hindrance(f"Its vm_state is {server.vm_state}: {_REMEDIES.get(server.vm_state, 'change that')} first.")
+    rows = actions.ROWS if server.uuid in facts.with_shares else _ACTIONS_WITHOUT_SHARES
+    if error := actions.find_rejection(api, rows[kind.ways[server.vm_state].action], server, ctx):
+        return Hindrance(error.text)
+    if server.uuid in facts.unconfirmed:
+        return Hindrance(migration_setup.ResizeUnconfirmed(server=server.uuid).text, temporary=True)
     return None
+
+
+def _find_opt_out(server: Server) -> str | None:
+    """Return why a server is not rebalanced: its metadata, or else its flavor, says so or has an invalid value."""
+    for place, values in (("metadata", server.metadata), ("flavor", server.flavor.get("extra_specs") or {})):
+        if (value := values.get(REBALANCE)) is not None:
+            if why := OWN_RULES[REBALANCE](str(value)):
+                return f"Its {place} has {REBALANCE}={value}, which is invalid: {why}."
+            return None if is_true(str(value).strip()) else f"Its {place} has {REBALANCE}={value}."
+    return None
+
+
+def takes_servers(api: ApiContext, service: Service) -> bool:
+    """Return whether a compute service is enabled and up."""
+    return not service.disabled and service.is_up(clock.utcnow(), api.settings.service_down_time)
 
 
 def _load_servers(database: Database, host: str) -> list[Server]:
@@ -179,26 +223,30 @@ def plan_drain(
     _check_up(api, services.get_by_host(api, host, COMPUTE)[0])
     host_servers = _load_servers(cell.database, host)
     crossing = {server.uuid for server in _list_crossing(api, kind, host_servers, authorize)}
-    reasons = {server.uuid: find_obstacle(api, ctx, kind, server) for server in host_servers}
-    specs = {
-        server.uuid: migration_setup.build_request_spec(
-            api, server, cell.uuid, Move(cross_cell=server.uuid in crossing)
-        )
+    with cell.database.read() as connection:
+        facts = move_planning.read_facts(connection)
+    reasons = {
+        server.uuid: found.reason + (_WAITS if found.temporary else "")
         for server in host_servers
-        if reasons[server.uuid] is None
+        if (found := find_hindrance(api, ctx, kind, server, facts)) is not None
     }
-    planned = api.bus.call(plan_moves, PlanMoves(specs), ctx=ctx)
+    ready = [server for server in host_servers if server.uuid not in reasons]
+    moves = {server.uuid: Move(cross_cell=server.uuid in crossing) for server in ready}
+    specs = {one.uuid: migration_setup.build_request_spec(api, one, cell.uuid, moves[one.uuid]) for one in ready}
+    live = frozenset(server.uuid for server in ready if kind.ways[server.vm_state] is _LIVE)
+    planned = api.bus.call(plan_moves, PlanMoves(specs, {one.uuid: one.host or host for one in ready}, live), ctx=ctx)
+    reasons |= planned.reasons
     return [
-        Member(
+        Member(server.uuid, server.display_name, "stays", reason=reasons[server.uuid], source=server.host)
+        if server.uuid in reasons
+        else Member(
             server.uuid,
             server.display_name,
             way=kind.ways[server.vm_state].name,
             destination=planned.hosts[server.uuid],
             cross_cell=server.uuid in crossing,
-        )
-        if server.uuid in planned.hosts
-        else Member(
-            server.uuid, server.display_name, "stays", reason=reasons[server.uuid] or planned.reasons[server.uuid]
+            source=server.host,
+            move_reason=f"Drains {server.host}.",
         )
         for server in host_servers
     ]
@@ -209,14 +257,16 @@ def start(
     ctx: Context,
     host: str,
     kind: str,
-    parallel: int = DEFAULT_PARALLEL,
+    parallel: int | None = None,
     authorize: Authorize = _refuse,
 ) -> Batch:
     """Start a host drain, which migrates all servers off the host, or a restore, which migrates them back.
 
     A drain disables the host, and a restore enables it. Raises HostNotFound, HostNotUp, BatchNotFound,
-    BatchStatusConflict and Forbidden.
+    BatchStatusConflict, ParallelAboveLimit and Forbidden.
     """
+    move_limits.check_parallel(api.settings, parallel, one_host=True)
+    parallel = parallel or DEFAULT_PARALLEL
     service, cell = services.get_by_host(api, host, COMPUTE)
     _check_up(api, service)
     # Conductors have no policy, so servers that reach the host after this request stay in their cell.

@@ -95,6 +95,15 @@ class ComputeSettings:
     max_evacuations: int = option("ha.max_evacuations")
     report_only: bool = option("reconcilers.report_only")
     max_affected_servers: int = option("reconcilers.max_affected_servers")
+    rebalance_goal: str = option("rebalance.goal")
+    rebalance_interval: int = option("rebalance.interval")
+    rebalance_aggregate: str | None = option("rebalance.aggregate")
+    rebalance_zone: str | None = option("rebalance.availability_zone")
+    rebalance_max_moves: int = option("rebalance.max_moves")
+    rebalance_parallel: int = option("rebalance.parallel")
+    rebalance_spread_threshold: int = option("rebalance.spread_threshold")
+    max_concurrent_moves: int = option("move_batches.max_concurrent")
+    max_concurrent_moves_per_host: int = option("move_batches.max_concurrent_per_host")
 
 
 def from_conf(conf: Any) -> ComputeSettings:

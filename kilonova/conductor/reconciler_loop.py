@@ -34,6 +34,7 @@ from kilonova.conductor.reconcilers import (
     migrations,
     ports,
     quota_usage,
+    rebalancing,
     shares,
     shelved_servers,
     soft_deleted_servers,
@@ -115,12 +116,14 @@ class Reconciler:
     find(api, state): yields each problem as a `Finding`, with its repair.
     interval: seconds between runs, at least 60.
     purpose: a short description.
+    measure(api, meters): records further metrics after each run.
     """
 
     name: str
     interval: float
     find: Callable[[ApiContext, ReconcilerState], Iterable[Finding]]
     purpose: str
+    measure: Callable[[ApiContext, Meters], None] | None = None
 
 
 RECONCILERS: Final[tuple[Reconciler, ...]] = (
@@ -140,6 +143,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     Reconciler("allocations", 60.0, allocations.find, "allocations without a server, and servers without allocations"),
     Reconciler("archive", 3600.0, archive.find, "deleted servers that are to be archived or purged"),
     Reconciler("console_tokens", 300.0, console_tokens.find, "console tokens that have expired"),
+    Reconciler("rebalance", 60.0, rebalancing.find, "a scheduled rebalancing that is due", rebalancing.measure),
 )
 
 
@@ -172,6 +176,8 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
     )
     meters.record(metrics.PENDING, pending, row.name)
     meters.record(metrics.REPAIRS, repaired, row.name)
+    if row.measure is not None and meters.on:
+        row.measure(api, meters)
     return repaired
 
 

@@ -13,6 +13,7 @@ from kilonova.api.scheduler import (
     eligibility,
     high_availability,
     host_drain,
+    rebalance,
     recent_api_calls,
     reconcilers,
     servers,
@@ -36,6 +37,7 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
     *recent_api_calls.OPS,
     *host_drain.OPS,
     *high_availability.OPS,
+    *rebalance.OPS,
     *cloud_overview.OPS,
     *servers.OPS,
 )

@@ -39,13 +39,14 @@ def control(req: SchedulerRequest) -> dict[str, Any]:
 
 
 _RULE, _BATCH = "scheduler:hosts:", "/hosts/{host}/batch"
-_PLAN = Query((Param("kind", Enum(*(name for name, kind in move_batches.KINDS.items() if not kind.inwards))),))
-_START = wrap("batch", Obj(Field("kind", Enum(*move_batches.KINDS), required=True), Field("parallel", Int(1, 100))))
+_KINDS = {name: kind for name, kind in move_batches.KINDS.items() if not kind.planned}
+_PLAN = Query((Param("kind", Enum(*(name for name, kind in _KINDS.items() if not kind.inwards))),))
+_START = wrap("batch", Obj(Field("kind", Enum(*_KINDS), required=True), Field("parallel", Int(1, 100))))
 _CONTROL = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND), required=True)))
 
 OPS: Final = (
     Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", query=_PLAN, errors=(404, 409, 503)),
-    Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(404, 409)),
+    Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(400, 404, 409)),
     Op("GET", _BATCH, show, policy=_RULE + "show", errors=(404,)),
     Op("PUT", _BATCH, control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),
 )

@@ -8,14 +8,13 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from kilonova.cmd.support import api_clients, cloud_problems, table_output
-from kilonova.core import clock
+from kilonova.cmd.support import api_clients, batch_progress, cloud_problems, table_output
+from kilonova.cmd.support.batch_progress import Document
 from kilonova.core.errors import Invalid
 from kilonova.core.escaping import to_url_segment
 
@@ -29,9 +28,6 @@ _CONTROL_COMMANDS: Final = {
     "resume": "continue a paused drain or restore",
     "cancel": "end a drain or restore after the running moves have finished",
 }
-_POLL_S: Final = 0.5
-
-Document = dict[str, Any]
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -72,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
     batch = call(method, f"{path}/batch", body)["batch"]
     try:
         if arguments.wait:
-            batch = _follow(batch, lambda: call("GET", f"{path}/batch")["batch"])
+            batch = batch_progress.follow(_format_title(batch), batch, lambda: call("GET", f"{path}/batch")["batch"])
     except KeyboardInterrupt:
         print(
             f"\nThe {batch['kind']} continues in the background. To stop it: kilonova host cancel {arguments.host}",
@@ -80,10 +76,7 @@ def run(arguments: argparse.Namespace) -> int:
         )
         return 130
     _show(batch, arguments.format)
-    incomplete = batch["status"] in ("failed", "cancelled") or any(
-        member["status"] == "stays" for member in batch["servers"]
-    )
-    return int(arguments.do not in ("pause", "cancel") and incomplete)
+    return int(arguments.do not in ("pause", "cancel") and batch_progress.is_incomplete(batch))
 
 
 def _list_hosts(arguments: argparse.Namespace, call: Callable[[str, str], Document]) -> int:
@@ -111,29 +104,12 @@ def _build_request(arguments: argparse.Namespace) -> tuple[str, Document | None]
     return ("GET", None) if arguments.do == "status" else ("PUT", {"batch": {"order": arguments.do}})
 
 
-def _follow(batch: Document, read: Callable[[], Document]) -> Document:
-    """Poll until the drain or restore ends, even while it is paused; print each change to standard error."""
-    last_summary = ""
-    while batch["status"] not in ("done", "cancelled", "failed"):
-        if batch["servers"] and last_summary != _format_summary(batch):
-            print(last_summary := _format_summary(batch), file=sys.stderr)
-        clock.sleep(_POLL_S)
-        batch = read()
-    return batch
-
-
-def _format_summary(batch: Document) -> str:
-    counts = Counter(member["status"] for member in batch["servers"])
-    numbers = ", ".join(f"{status}: {count}" for status, count in sorted(counts.items()))
-    return f"The {batch['kind']} of {batch['host']} is {batch['status']}{f' ({numbers})' if numbers else ''}."
-
-
-def _show_table(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:
-    table_output.show(columns, ([member[column.lower()] for column in columns] for member in members), form)
+def _format_title(batch: Document) -> str:
+    return f"{batch['kind']} of {batch['host']}"
 
 
 def _show_plan(members: list[Document], form: str) -> int:
-    _show_table(members, ("Server", "Name", "Way", "Destination", "Reason"), form)
+    batch_progress.show_members(members, ("Server", "Name", "Way", "Destination", "Reason"), form)
     return int(any(member["status"] == "stays" for member in members))
 
 
@@ -142,5 +118,5 @@ def _show(batch: Document, form: str) -> None:
         print(json.dumps(batch, indent=2))
         return
     if batch["servers"]:
-        _show_table(batch["servers"], ("Server", "Name", "Status", "Way", "Destination", "Reason"))
-    print(_format_summary(batch))
+        batch_progress.show_members(batch["servers"], ("Server", "Name", "Status", "Way", "Destination", "Reason"))
+    print(batch_progress.format_summary(_format_title(batch), batch))

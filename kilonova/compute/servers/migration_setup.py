@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 import msgspec
 
@@ -18,6 +19,9 @@ from kilonova.core.server import Server
 from kilonova.core.server_location import Location
 from kilonova.db.queries import build_requests, migrations
 from kilonova.sql.connection import Connection
+
+NO_REQUEST_SPEC: Final = "It has no request spec, so it cannot be scheduled."
+_CHUNK: Final = 500  # servers in one query
 
 
 class SameHostInvalid(Invalid):
@@ -131,6 +135,44 @@ def build_request_spec(api: ApiContext, server: Server, cell: str, move: Move) -
         ignored = migrations.list_hosts_to_clean(connection, server.uuid)
     if server.host and not move.same_host:
         ignored.append(server.host)
+    return _adapt_spec(spec, server, cell, move, ignored, _list_interfaces(api, server))
+
+
+def build_planning_specs(
+    api: ApiContext, servers: Sequence[Server], cell: str, ignored: Mapping[str, Sequence[str]]
+) -> dict[str, RequestSpec]:
+    """Build the request specs for planning the moves of many servers within a cell, by server.
+
+    ignored: the hosts to which each server must not move, besides its own.
+
+    The specs lack what no scheduling depends on, so that similar servers get equal ones. A server without a stored
+    spec is omitted. The network service is asked only about servers whose ports have allocations.
+    """
+    specs, move = {}, Move()
+    for start in range(0, len(servers), _CHUNK):
+        chunk = servers[start : start + _CHUNK]
+        stored = build_requests.get_specs(api.cells.api, [server.uuid for server in chunk])
+        for server in (server for server in chunk if server.uuid in stored):
+            spec = stored[server.uuid]
+            group = spec.group and msgspec.structs.replace(spec.group, hosts=(), members=())
+            flavor = msgspec.convert(server.flavor, FlavorSpec)
+            spec = msgspec.structs.replace(spec, flavor=flavor, group=group, security_groups=())
+            if any(vif.get("resources") for vif in server.network_info):
+                interfaces = _list_interfaces(api, server)
+            else:
+                interfaces = tuple(_build_interface(vif, {"id": vif["network"]["id"]}) for vif in server.network_info)
+            specs[server.uuid] = _adapt_spec(spec, server, cell, move, ignored.get(server.uuid, ()), interfaces)
+    return specs
+
+
+def _adapt_spec(
+    spec: RequestSpec,
+    server: Server,
+    cell: str,
+    move: Move,
+    ignored: Sequence[str],
+    interfaces: tuple[dict[str, Any], ...],
+) -> RequestSpec:
     zone = spec.availability_zone if move.zone is None else move.zone or None
     of_ports = list_port_requests(
         server.network_info, (move.flavor or spec.flavor).extra_specs, server.image_properties
@@ -146,7 +188,7 @@ def build_request_spec(api: ApiContext, server: Server, cell: str, move: Move) -
         force_nodes=(),
         ignore_hosts=tuple(ignored),
         requested_destination=Destination(host=move.to_host, cell=cell, allow_cross_cell_move=move.cross_cell),
-        requested_networks=_list_interfaces(api, server),
+        requested_networks=interfaces,
     )
 
 
@@ -154,13 +196,19 @@ def _list_interfaces(api: ApiContext, server: Server) -> tuple[dict[str, Any], .
     """Return the server's current ports in the interface format of `boot_networks`."""
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     return tuple(
-        {
-            "network": vif["network"],
-            "port": vif["id"],
-            "fixed_ip": None,
-            "vnic_type": vif.get("vnic_type", "normal"),
-            "resource_request": ports[vif["id"]].get("resource_request"),
-        }
+        _build_interface(vif, vif["network"], ports[vif["id"]].get("resource_request"))
         for vif in server.network_info
         if vif["id"] in ports
     )
+
+
+def _build_interface(
+    vif: Mapping[str, Any], network: Mapping[str, Any], resource_request: Any = None
+) -> dict[str, Any]:
+    return {
+        "network": network,
+        "port": vif["id"],
+        "fixed_ip": None,
+        "vnic_type": vif.get("vnic_type", "normal"),
+        "resource_request": resource_request,
+    }

@@ -9,13 +9,16 @@ from typing import Any, Final, Literal
 import msgspec
 import sqlalchemy as sa
 
-from kilonova.db.cell_schema import move_batches
+from kilonova.core import clock
+from kilonova.db.cell_schema import move_batches, services
 from kilonova.sql.connection import Connection
 
 UNFINISHED: Final = ("running", "paused", "cancelling")
 """The statuses of a batch whose workflow has not ended. A batch ends as done, cancelled or failed."""
 RECOVERY: Final = "recovery"
 """The kind of batch that evacuates a fenced host."""
+NO_HOST: Final = ""
+"""The host of a rebalancing's batch, which moves servers between any hosts of its cell."""
 
 
 class Member(msgspec.Struct, frozen=True):
@@ -27,6 +30,8 @@ class Member(msgspec.Struct, frozen=True):
     reason: why the server is waiting or was not moved.
     busy_since: when the batch began to wait for another action on the server to finish.
     cross_cell: the server may move to another cell.
+    source: the host that it leaves, once known.
+    move_reason: why a plan moves it.
     priority, stopped, attempts: in a recovery, its priority, whether it stays off, and the evacuations started so far.
     """
 
@@ -39,6 +44,8 @@ class Member(msgspec.Struct, frozen=True):
     reason: str | None = None
     busy_since: datetime | None = None
     cross_cell: bool = False
+    source: str | None = None
+    move_reason: str | None = None
     priority: int | None = None
     stopped: bool = False
     attempts: int = 0
@@ -64,6 +71,9 @@ _THIS, _OF_HOST = _B.uuid == sa.bindparam("b_uuid"), _B.host == sa.bindparam("b_
 _COLUMNS = sa.select(*(_B[name] for name in Batch.__struct_fields__))
 _BY_UUID, _BY_HOST = _COLUMNS.where(_THIS), _COLUMNS.where(_OF_HOST).order_by(_B.id)
 _LOCKED = _BY_UUID.with_for_update()
+_UNFINISHED = _COLUMNS.where(_B.status.in_(UNFINISHED))
+_REBALANCING = _COLUMNS.add_columns(_B.created_at).where(_B.host == NO_HOST).order_by(_B.id)
+_FIRST_SERVICE = sa.select(services.c.id).order_by(services.c.id).limit(1).with_for_update()
 _INSERT, _DELETE = sa.insert(move_batches), sa.delete(move_batches).where(_OF_HOST)
 _SET_MEMBERS = sa.update(move_batches).where(_THIS).values(servers=sa.bindparam("v_servers"))
 _SET_STATUS = (
@@ -82,9 +92,28 @@ def _encode(members: Sequence[Member]) -> str:
     return msgspec.json.encode(members).decode()
 
 
-def insert(connection: Connection, batch: Batch) -> None:
+def insert(connection: Connection, batch: Batch, created_at: datetime | None = None) -> None:
     """Insert a move batch: the record of an operation that migrates all servers off a host."""
-    connection.execute(_INSERT, msgspec.structs.asdict(batch) | {"servers": _encode(batch.servers)})
+    values = {"servers": _encode(batch.servers), "created_at": created_at or clock.utcnow()}
+    connection.execute(_INSERT, msgspec.structs.asdict(batch) | values)
+
+
+def lock_cell(connection: Connection) -> None:
+    """Wait for the other transactions of this cell that call this function, and hold later ones until the commit.
+
+    The lock is that of the oldest service's row, because a cell may have no batch.
+    """
+    connection.execute(_FIRST_SERVICE).all()
+
+
+def list_running(connection: Connection) -> list[Batch]:
+    """Return the batches whose workflows have not ended, including paused ones."""
+    return [_from_row(row) for row in connection.execute(_UNFINISHED)]
+
+
+def list_rebalancing(connection: Connection) -> list[tuple[Batch, datetime]]:
+    """Return the batch of the cell's latest rebalancing with the time of its start, if it has had one."""
+    return [(_from_row(row), row.created_at) for row in connection.execute(_REBALANCING)]
 
 
 def read(connection: Connection, uuid: str, *, lock: bool = False) -> Batch:

@@ -1,4 +1,4 @@
-"""Workflow `move_batch`, in a host's cell: moves many servers off or onto the host, a few at a time.
+"""Workflow `move_batch`, in a cell: moves many servers, a few at a time.
 
 Each move is an ordinary server action with its own workflow. That workflow is created in the same transaction that
 records the move in the batch, so no move is started twice or lost if a conductor dies.
@@ -13,10 +13,12 @@ from typing import Final
 import os_traits
 from msgspec.structs import replace
 
-from kilonova.compute import hosts
+from kilonova.compute import hosts, move_limits, rebalance
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.move_batches import KINDS, find_obstacle
+from kilonova.compute.move_batches import KINDS, find_hindrance
+from kilonova.compute.move_limits import MoveSlots
 from kilonova.compute.servers import actions, lookup, migration_setup, resize
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.lookup import FoundServer
@@ -25,19 +27,22 @@ from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.server import Server
-from kilonova.db.queries import migrations, move_batches, servers
+from kilonova.db.queries import host_workload, migrations, move_batches, move_planning, servers
 from kilonova.db.queries.move_batches import Batch, Member
+from kilonova.db.queries.move_planning import MoveFacts
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     Done,
+    Failure,
     NoParams,
     NoState,
     Outcome,
     Parked,
     Step,
     Workflow,
+    Write,
     declare,
 )
 from kilonova.workflows.moves.batch_steps import (
@@ -57,12 +62,12 @@ _SOON_S, _POLL_S, _PAUSED_S = 0.2, 1.0, 30.0
 
 @declare
 def move_batch() -> Workflow[NoParams, NoState]:
-    """Move all servers off a host, or back to it. A failed move does not stop the other moves."""
+    """Move the servers of a drain, restore or rebalancing. A failed move does not stop the other moves."""
     steps = (
         Step("announce", announce, NOTHING, why="The scheduler must know whether the host takes servers.", tries=TRIES),
         Step("move", move, NOTHING, why="Starts moves until none is left. Each of them undoes itself.", tries=TRIES),
     )
-    return Workflow("move_batch", NoParams, NoState, steps, on_done=on_end, on_failed=on_end)
+    return Workflow("move_batch", NoParams, NoState, steps, on_done=_on_end, on_failed=_on_end)
 
 
 def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
@@ -71,7 +76,7 @@ def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     If servers are to migrate onto the host, wait until Placement no longer marks the host as disabled.
     """
     batch = read_batch(api, run)
-    if not run.expired:
+    if not run.expired and not KINDS[batch.kind].planned:
         hosts.notify_scheduler(api, [batch.host])
         hosts.request_report(api, batch.host)
     node = hosts.get_node(api, batch.host) if KINDS[batch.kind].inwards and run.elapsed < _ENABLE_TIMEOUT_S else None
@@ -91,14 +96,10 @@ def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
         for entry in members
     ]
     moving = sum(entry.status == "moving" for entry in members)
-    ready: dict[str, Server] = {}
-    for index, entry in enumerate(members):
-        if entry.status == "waiting" and batch.status == "running" and moving + len(ready) < batch.parallel:
-            members[index] = examined = _check_member(api, run, batch, entry, by_uuid.get(entry.server))
-            if examined.status == "waiting" and examined.reason is None:
-                ready[entry.server] = by_uuid[entry.server]
+    has_room = batch.status == "running" and moving < batch.parallel and any(one.status == "waiting" for one in members)
+    ready, elsewhere = _select_ready(api, run, batch, members, by_uuid) if has_room else ({}, 0)
     if ready or tuple(members) != batch.servers:
-        return Parked((), _SOON_S, partial(_store, api, run, members, ready))
+        return Parked((), _SOON_S, partial(_store, api, run, members, ready, elsewhere))
     if not moving and (batch.status == "cancelling" or not (unfinished or _expects_servers(api, run, batch))):
         return Done()
     return Parked((), _PAUSED_S if batch.status == "paused" and not moving else _POLL_S)
@@ -112,28 +113,82 @@ def _list_members(api: ApiContext, run: BatchRun, batch: Batch) -> list[Member]:
 
 
 def _expects_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
-    return not KINDS[batch.kind].inwards and has_incoming_servers(api, run, batch)
+    return not (KINDS[batch.kind].inwards or KINDS[batch.kind].planned) and has_incoming_servers(api, run, batch)
 
 
-def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
+def _select_ready(
+    api: ApiContext, run: BatchRun, batch: Batch, members: list[Member], by_uuid: Mapping[str, Server]
+) -> tuple[dict[str, Server], int]:
+    """Check waiting servers, and update them in `members`, until as many are ready as the batch may start.
+
+    Returns the servers that are ready, and the number of moves in other cells that count against the cloud's limit.
+    """
+    kind, elsewhere = KINDS[batch.kind], _count_moves_elsewhere(api, run)
+    with api.cells.database(run.database).read() as connection:
+        facts = move_planning.read_facts(connection)
+        slots = _read_slots(api, connection, replace(batch, servers=tuple(members)), elsewhere)
+    ready: dict[str, Server] = {}
+    free = batch.parallel - sum(entry.status == "moving" for entry in members)
+    leaving: set[str | None] = set()  # the sources of earlier moves, which must first make room for later ones
+    for index, entry in enumerate(members):
+        if len(ready) == free or slots.is_full:
+            break
+        if entry.status == "waiting" and not (kind.planned and entry.destination in leaving):
+            server = by_uuid.get(entry.server)
+            members[index] = entry = _check_member(api, run, batch, entry, server, facts)
+            if server is not None and entry.status == "waiting" and entry.reason is None:
+                if kind.empties and (why := _find_remaining_server(api, run, members, entry.source or "")):
+                    members[index] = entry = replace(entry, status="stays", reason=why)
+                elif slots.take(server.host or "", _get_destination(batch, entry)):
+                    ready[entry.server] = server
+        if entry.status in ("waiting", "moving"):
+            leaving.add(entry.source)
+    return ready, elsewhere
+
+
+def _get_destination(batch: Batch, member: Member) -> str | None:
+    """Return the host to which a waiting server must move, or None if the scheduler chooses one."""
+    return batch.host if KINDS[batch.kind].inwards else member.destination
+
+
+def _count_moves_elsewhere(api: ApiContext, run: BatchRun) -> int:
+    others = [cell for cell in api.cells if cell.uuid != run.database] if api.settings.max_concurrent_moves else []
+    return sum(move_limits.count_moves(read_cell(cell, move_batches.list_running) or ()) for cell in others)
+
+
+def _read_slots(api: ApiContext, connection: Connection, batch: Batch, elsewhere: int) -> MoveSlots:
+    """Return the moves that are under way in the cell. batch: this workflow's, which is newer than the stored one."""
+    stored = move_batches.list_running(connection) if move_limits.are_set(api.settings) else []
+    return MoveSlots(api.settings, [batch, *(other for other in stored if other.uuid != batch.uuid)], elsewhere)
+
+
+def _find_remaining_server(api: ApiContext, run: BatchRun, members: list[Member], host: str) -> str | None:
+    """Return why a host will not become empty, or None if all of its servers are still to leave."""
+    leaving = {entry.server for entry in members if entry.source == host and entry.status != "stays"}
+    with api.cells.database(run.database).read() as connection:
+        hosted = host_workload.list_servers(connection, [host]).get(host, ())
+    other = next((server.uuid for server in hosted if server.uuid not in leaving), None)
+    return other and f"Host {host} will not become empty, because server {other} stays on it."
+
+
+def _check_member(
+    api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None, facts: MoveFacts
+) -> Member:
     """Check whether a waiting server in a batch of migrations can migrate now; return its updated `member` record.
 
     The server is ready if the returned record has the status "waiting" and its `reason` is None.
     """
     kind = KINDS[batch.kind]
-    if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
+    host = member.source if kind.planned else batch.host
+    if server is None or server.host is None or (server.host == host) == kind.inwards:
         return replace(member, status="gone", reason=None)
-    if server.task_state is not None:
-        return mark_busy(member, f"Its task_state is {server.task_state}.")
-    if late_heartbeats.is_in_grace_period(run):
+    if server.task_state is None and late_heartbeats.is_in_grace_period(run):
         agent = hosts.get_agent_uncached(api, server.host)
         if agent is not None and not agent.alive:
             return mark_busy(member, "Its host has not sent a heartbeat yet.")
-    reason = find_obstacle(api, run.ctx, kind, server)
-    with api.cells.database(run.database).read() as connection:
-        if reason is None and migrations.find_unconfirmed(connection, server.uuid) is not None:
-            return mark_busy(member, migration_setup.ResizeUnconfirmed(server=server.uuid).text)
-    return replace(member, status="stays" if reason else "waiting", reason=reason)
+    if (found := find_hindrance(api, run.ctx, kind, server, facts)) is None:
+        return replace(member, reason=None)
+    return mark_busy(member, found.reason) if found.temporary else replace(member, status="stays", reason=found.reason)
 
 
 def _locate(api: ApiContext, run: BatchRun, member: Member, local: Mapping[str, Server]) -> FoundServer | None:
@@ -176,13 +231,26 @@ def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: Found
 
 
 def _store(
-    api: ApiContext, run: BatchRun, members: list[Member], ready: Mapping[str, Server], connection: Connection
+    api: ApiContext,
+    run: BatchRun,
+    members: list[Member],
+    ready: Mapping[str, Server],
+    elsewhere: int,
+    connection: Connection,
 ) -> None:
-    """Store the status of a batch's servers, and start moving the `ready` ones unless the batch was paused."""
-    batch = move_batches.read(connection, run.subject, lock=True)
-    if batch.status == "running":
+    """Store the status of a batch's servers, and start moving the `ready` ones unless the batch was paused.
+
+    The limits are checked again under a lock, because other batches may have started moves since.
+    """
+    if ready and move_limits.are_set(api.settings):
+        move_batches.lock_cell(connection)
+    batch = replace(move_batches.read(connection, run.subject, lock=True), servers=tuple(members))
+    if ready and batch.status == "running":
+        slots = _read_slots(api, connection, batch, elsewhere)
         members = [
-            _start_move(api, run, connection, batch, entry, ready[entry.server]) if entry.server in ready else entry
+            _start_move(api, run, connection, batch, entry, server)
+            if (server := ready.get(entry.server)) and slots.take(server.host or "", _get_destination(batch, entry))
+            else entry
             for entry in members
         ]
     move_batches.set_members(connection, batch.uuid, members)
@@ -197,7 +265,7 @@ def _start_move(
     """
     kind, ctx = KINDS[batch.kind], create_context(run)
     method = kind.ways[server.vm_state]
-    host = batch.host if kind.inwards else None
+    host = _get_destination(batch, member)
     params = Move(ids.new_uuid(), host, stopped=server.vm_state == states.STOPPED, cross_cell=member.cross_cell)
     if not servers.update(connection, server.uuid, {}, version=server.version):
         return member
@@ -207,4 +275,17 @@ def _start_move(
         return replace(member, status="stays", reason=error.text)
     child = accept_action(connection, api, ctx, run.database, server, actions.ROWS[method.action], params)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))
-    return replace(member, status="moving", way=method.name, migration=params.migration, busy_since=None)
+    member = replace(member, source=server.host, destination=host, way=method.name, migration=params.migration)
+    return replace(member, status="moving", busy_since=None)
+
+
+def _on_end(api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
+    """Mark a batch as ended, and send the notification of a rebalancing."""
+    finish = on_end(api, run, failure)
+
+    def write(connection: Connection) -> None:
+        finish(connection)
+        if KINDS[(batch := move_batches.read(connection, run.subject)).kind].planned:
+            connection.after_commit.append(partial(rebalance.notify, api, run.ctx, "end", run.database, batch))
+
+    return write

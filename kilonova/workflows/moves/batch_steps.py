@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.move_batches import BUSY_TIMEOUT_S
 from kilonova.core import clock, ids
 from kilonova.core.context import Context, from_message
 from kilonova.core.errors import Unavailable
@@ -26,8 +27,6 @@ from kilonova.workflows.engine.step import (
 
 BatchRun = Run[NoParams, NoState]
 
-BUSY_TIMEOUT_S: Final = 600.0
-"""Seconds that a batch waits for another action on one of its servers to finish."""
 _NO_HOST: Final = NoValidHost(reason="").text.strip()
 
 
@@ -80,7 +79,7 @@ def on_end(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> W
     def write(connection: Connection) -> None:
         batch = move_batches.read(connection, run.subject, lock=True)
         status = "failed" if failure else "cancelled" if batch.status == "cancelling" else "done"
-        reason = failure.text if failure else f"The {batch.kind} was cancelled."
+        reason = failure.text if failure else f"The {batch.kind if batch.host else 'rebalancing'} was cancelled."
         members = [
             replace(entry, status="stays", reason=reason) if entry.status == "waiting" else entry
             for entry in batch.servers

@@ -33,6 +33,7 @@ EXAMPLES = Examples(
         "/decisions/{reference}": "/decisions/<decided server>",
         "/reconcilers/{name}": "/reconcilers/shares",
         "/hosts/{host}": "/hosts/sim-0001",
+        "/rebalance-plan": "/rebalance-plan?goal=spread",
         "/servers/{id}": "/servers/<server>",
     },
     {
@@ -42,11 +43,14 @@ EXAMPLES = Examples(
         "PUT /ha": {"ha": {"paused": False}},
         "PUT /ha/modes": {"mode": {"scope": "host", "name": "sim-0001", "mode": "default"}},
         "PUT /hosts/{host}/recovery": {"recovery": {"order": "cancel"}},
+        "POST /rebalance": {"rebalance": {"goal": "spread", "aggregate": "missing"}},
+        "PUT /rebalance": {"rebalance": {"order": "pause"}},
         "POST /simulate": {"simulate": {"flavor": "42"}},
         "POST /board": {"board": {"flavors": ["42"], "images": [], "projects": []}},
         "POST /capacity": {"capacity": {"flavor": "42"}},
     },
     {f"{method} /hosts/{{host}}/batch": 404 for method in ("GET", "POST", "PUT")}  # it was never drained
+    | {f"{method} /rebalance": 404 for method in ("GET", "POST", "PUT")}  # moves would disturb the other examples
     | {f"{method} /hosts/{{host}}/recovery": 404 for method in ("GET", "PUT")},
     versions=VERSIONS,
 )

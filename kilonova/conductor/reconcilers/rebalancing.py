@@ -1,0 +1,54 @@
+"""Starts the scheduled rebalancing of `[rebalance] goal`, and measures the latest rebalancing."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from datetime import UTC
+from functools import partial
+from typing import cast
+
+from kilonova.compute import rebalance
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.rebalance_plan import RebalanceRequest
+from kilonova.conductor import metrics
+from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
+from kilonova.core import clock, context
+from kilonova.core.metrics import Meters
+from kilonova.core.scheduling.move_plan import Goal
+from kilonova.db.queries.move_batches import UNFINISHED
+
+
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
+    """Yield the task of starting a rebalancing, if the latest one has ended and began an interval ago."""
+    goal = api.settings.rebalance_goal
+    if goal == "off":
+        return
+    latest = rebalance.find_latest(api)
+    is_due = latest is None or clock.age(latest.started_at) >= api.settings.rebalance_interval
+    if is_due and (latest is None or latest.status not in UNFINISHED):
+        text = f"The scheduled rebalancing with the goal {goal} is started"
+        yield Finding("due", text, partial(_start, api, cast(Goal, goal)), grace=0, routine=True)
+
+
+def _start(api: ApiContext, goal: Goal) -> bool:
+    settings = api.settings
+    request = RebalanceRequest(goal, settings.rebalance_aggregate or None, settings.rebalance_zone or None)
+    try:
+        rebalance.start(api, context.service_context(overwrite=False), request, min_age=settings.rebalance_interval)
+    except (rebalance.RebalanceStatusConflict, rebalance.TakeoverUnfinished):  # the former: another conductor was first
+        return False
+    return True
+
+
+def measure(api: ApiContext, meters: Meters) -> None:
+    """Record the metrics of the latest rebalancing, whether it was scheduled or requested."""
+    latest = rebalance.find_latest(api)
+    if latest is None:
+        return
+    counts = Counter(member.status for member in latest.servers)
+    for status in ("waiting", "moving", "moved", "stays", "gone"):
+        meters.record(metrics.REBALANCE_MOVES, counts[status], status)
+    meters.record(metrics.REBALANCE_UNFINISHED, float(latest.status in UNFINISHED))
+    meters.record(metrics.REBALANCE_STARTED, latest.started_at.replace(tzinfo=UTC).timestamp())

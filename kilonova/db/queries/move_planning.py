@@ -1,0 +1,52 @@
+"""Queries that read, for all servers of a cell at once, what a plan of moves needs to know."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from kilonova.core.server import Server
+from kilonova.db.cell_schema import share_mapping
+from kilonova.db.queries import migrations
+from kilonova.db.queries.servers import COLUMNS, I, from_row
+from kilonova.sql.connection import Connection
+
+_HOSTED = (I.host.is_not(None), I.deleted == sa.false(), I.hidden == sa.false())
+_SERVERS = sa.select(*COLUMNS).where(*_HOSTED).order_by(I.id)
+_USAGE = sa.select(I.host, sa.func.sum(I.memory_mb), sa.func.sum(I.vcpus)).where(*_HOSTED).group_by(I.host)
+_WITH_SHARES = sa.select(share_mapping.c.instance_uuid).distinct()
+
+
+class MoveFacts(NamedTuple):
+    """The rows outside the table of servers that affect their moves.
+
+    unconfirmed: the servers with a resize or cold migration that is neither confirmed nor reverted.
+    with_shares: the servers that have shares.
+    hosts_to_clean: by server, the hosts that still have to delete its old guest.
+    """
+
+    unconfirmed: frozenset[str]
+    with_shares: frozenset[str]
+    hosts_to_clean: dict[str, list[str]]
+
+
+def read_facts(connection: Connection) -> MoveFacts:
+    """Return the facts of all servers of the cell."""
+    unfinished = migrations.list_unfinished(connection)
+    hosts_to_clean: dict[str, list[str]] = {}
+    for row in unfinished:
+        if row.status in ("done", *migrations.UNCONFIRMED) and row.source_compute:
+            hosts_to_clean.setdefault(row.instance_uuid, []).append(row.source_compute)
+    unconfirmed = frozenset(row.instance_uuid for row in unfinished if row.status in migrations.UNCONFIRMED)
+    return MoveFacts(unconfirmed, frozenset(connection.execute(_WITH_SHARES).scalars()), hosts_to_clean)
+
+
+def list_hosted_servers(connection: Connection) -> list[Server]:
+    """Return all servers that are on a host, oldest first."""
+    return [from_row(row) for row in connection.execute(_SERVERS)]
+
+
+def sum_usage_by_host(connection: Connection) -> dict[str, tuple[int, int]]:
+    """Return the memory in MiB and the vCPUs of the servers on each host that has any."""
+    return {host: (int(memory), int(vcpus)) for host, memory, vcpus in connection.execute(_USAGE)}
