@@ -51,7 +51,7 @@ GROUPS = (
         "explain": "show why the scheduler chose a server's host, or found none",
         "story": "show what happened to a server, and how long each step took",
         "simulate": "show where a server would go, without creating it",
-        "capacity": "count how many more servers of a flavor fit",
+        "capacity": "count how many more servers fit, or check room for lost hosts",
         "record": "save recent scheduling requests and the hosts to a file",
         "replay": "schedule recorded requests with other settings, and compare",
     }),

@@ -126,15 +126,16 @@ class Ranking:
                 raise type(error)(error.text, **error.details)  # a new one, because requests share a cached ranking
         picked = np.asarray(passing, dtype=np.intp)
         self._rescale(picked)
-        parts = self._weighted[:, picked]
+        parts = self._weighted.take(picked, axis=1)  # indexing would return columns, on which numpy reduces slowly
         return np.asarray(parts.sum(axis=0)), parts
 
     def _rescale(self, picked: Indices) -> None:
         """Normalise the weights again, between the minimum and maximum weight of the hosts in `picked`."""
-        raw = self.raw if len(picked) == self.raw.shape[1] else self.raw[:, picked]
+        raw = self.raw if len(picked) == self.raw.shape[1] else self.raw.take(picked, axis=1)
         low, high = _compute_bounds(raw, self.minimum, self.maximum)
         stale = ((low != self._scaled_between[0]) | (high != self._scaled_between[1])).nonzero()[0]
-        self._set_weighted(stale, slice(None), low, high)
+        if len(stale):
+            self._set_weighted(stale, slice(None), low, high)
         self._set_weighted(slice(None), np.fromiter(self._changed, np.intp), low, high)
         self._scaled_between, self._changed = (low, high), set()
 

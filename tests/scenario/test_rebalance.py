@@ -1,4 +1,4 @@
-"""Rebalancing as administrators use it, over HTTP and on the command line."""
+"""Rebalancing and `capacity --survive` as administrators use them, over HTTP and on the command line."""
 
 from __future__ import annotations
 
@@ -8,25 +8,30 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.conductor import metrics
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.core.metrics import Meters
 from tests.databases import CloudDatabases
+from tests.http.compute.cloud import BASE
 from tests.scenario import scheduler_commands, sent_notifications
-from tests.scenario.running_cloud import RunningCloud, act, boot, start_cloud, wait_for_status
+from tests.scenario.running_cloud import RunningCloud, act, boot, delete, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import SERVICE, Command
 from tests.support.waiting import wait_until
 
-ONE, HOST = "sim-0001", "OS-EXT-SRV-ATTR:host"
+ONE, HOST, HA = "sim-0001", "OS-EXT-SRV-ATTR:host", "kilonova:ha"
 command = scheduler_commands.command
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
     folder = tmp_path_factory.mktemp("rebalance") / "state"
     config = f"{sent_notifications.CONFIG}[move_batches]\nmax_concurrent = 4\n"
     with start_cloud(folder, cloud_databases, hosts=3, config=config) as made:
         yield made
+
+
+@pytest.fixture
+def here(cloud: RunningCloud) -> Iterator[RunningCloud]:
+    yield cloud
+    delete(cloud.admin, *(row["id"] for row in cloud.admin.get("/servers")["servers"]))
 
 
 def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Command) -> None:
@@ -70,30 +75,65 @@ def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Comman
     wait_until(lambda: len(list_sent()) == 4)
     phases = (("rebalance.start", 0), ("rebalance.end", 2))
     assert list_sent() == [(event, goal, moved) for goal in ("spread", "pack") for event, moved in phases]
-    meters = Meters(metrics.METRICS)
-    ReconcilerLoop(here.cloud.api, meters=meters).run("rebalance")
-    page = b"".join(meters({"REQUEST_METHOD": "GET", "PATH_INFO": "/metrics"}, lambda *_: None)).decode()
+    next(part for part in here.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop)).run("rebalance")
+    page = here.transport.send("GET", f"{BASE}/metrics", {}, None)[2].decode()
     assert {'kilonova_rebalance_moves{status="moved"} 2.0', "kilonova_rebalance_unfinished 0.0"} <= set(
         page.split("\n")
     )
 
 
+def test_capacity_says_which_protected_servers_would_stay_down(here: RunningCloud, command: Command) -> None:
+    admin = here.admin.at("2.74")
+    admin.ok("POST", "/flavors", {"flavor": {"id": "big", "name": "big", "vcpus": 2, "ram": 90_000, "disk": 1}})
+    admin.ok(
+        "PUT", f"/os-quota-sets/{boot(admin, host=ONE, metadata={HA: 'off'})['tenant_id']}", {"quota_set": {"ram": -1}}
+    )
+    older, preferred, _ = (
+        boot(admin, host=host, flavorRef="big", metadata={HA: "rebuild", "kilonova:ha_priority": priority})["id"]
+        for host, priority in ((ONE, "1"), (ONE, "99"), ("sim-0002", "50"))
+    )
+    code, text = command("capacity", "--survive", "1")
+    assert (code, "loss of sim-0001, 2 of 2 protected" in text, "1 unprotected server" in text) == (0, True, True), text
+    local = boot(admin, host=ONE, metadata={HA: "restart"})["id"]
+    code, text = command("capacity", "--survive", "2")
+    for words in ("2 of 4 protected", "for 1 server: 1 DISK_GB, 90,000 MEMORY_MB, 2 VCPU.", "disks are local"):
+        assert (code, words in text) == (3, True), text
+    survival = json.loads(command("capacity", "--survive", "2", "-f", "json")[1])
+    firsts = [survival[key][0]["server"] for key in ("evacuated", "without_host", "not_evacuable")]
+    assert (firsts, {row["destination"] for row in survival["evacuated"]}) == ([preferred, older, local], {"sim-0003"})
+
+
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("--spread --aggregate nowhere", "Aggregate nowhere could not be found."),
-        ("--pack --plan --az nowhere", "Availability zone nowhere has no hosts."),
-        ("--pack --threshold 5", "applies only to the goal spread"),
-        ("--spread --max-moves 0", "max_moves"),
-        ("--spread --plan --max-moves 0", "max_moves"),
-        ("--spread --parallel 5", "[move_batches] max_concurrent is 4"),
-        ("--spread --plan --parallel 2", "--parallel cannot be used with --plan."),
-        ("--cancel --max-moves 2", "--max-moves cannot be used with --cancel."),
+        ("rebalance --spread --aggregate nowhere", "Aggregate nowhere could not be found."),
+        ("rebalance --pack --plan --az nowhere", "Availability zone nowhere has no hosts."),
+        ("rebalance --pack --threshold 5", "applies only to the goal spread"),
+        ("rebalance --spread --max-moves 0", "max_moves"),
+        ("rebalance --spread --plan --max-moves 0", "max_moves"),
+        ("rebalance --spread --parallel 5", "[move_batches] max_concurrent is 4"),
+        ("rebalance --spread --plan --parallel 2", "--parallel cannot be used with --plan."),
+        ("rebalance --cancel --max-moves 2", "--max-moves cannot be used with --cancel."),
+        ("capacity --survive 1 --flavor 1", "--flavor cannot be used with --survive"),
+        ("capacity --survive 4", "Cannot lose 4 hosts: the cloud has 3."),
+        ("capacity --survive 0", "hosts"),
     ],
-    ids=["aggregate", "zone", "threshold", "moves", "planned-moves", "parallel", "plan", "cancel"],
+    ids=[
+        "aggregate",
+        "zone",
+        "threshold",
+        "moves",
+        "planned-moves",
+        "parallel",
+        "plan",
+        "cancel",
+        "flavor",
+        "hosts",
+        "no-hosts",
+    ],
 )
 def test_the_command_refuses_what_it_would_not_apply(command: Command, words: str, message: str) -> None:
-    code, text = command("rebalance", *words.split())
+    code, text = command(*words.split())
     assert (code, message in text) == (1, True), text
 
 

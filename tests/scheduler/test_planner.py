@@ -126,9 +126,7 @@ def random_fleet(cloud: Cloud, seed: int) -> Fleet:
 @pytest.mark.parametrize(
     "seeds", [range(12), pytest.param(range(12, 300), marks=pytest.mark.full)], ids=["few", "many"]
 )
-def test_a_plan_can_be_made_in_its_order_and_leaves_nothing_for_the_next(
-    cloud: Cloud, goal: str, seeds: range
-) -> None:
+def test_a_plan_can_be_made_in_its_order_and_leaves_nothing_for_the_next(cloud: Cloud, goal: str, seeds: range) -> None:
     moves = 0
     for seed in seeds:
         fleet = random_fleet(cloud, seed)

@@ -1,4 +1,4 @@
-"""/simulate, /capacity, /recording: dry runs of the scheduler, free capacity, and input for `kilonova replay`.
+"""/simulate, /capacity, /survival, /recording: dry runs, free capacity, and input for `kilonova replay`.
 
 None of them changes anything.
 """
@@ -11,15 +11,15 @@ import msgspec
 
 from kilonova.api.compute.servers import normalize_hints
 from kilonova.api.scheduler.decision_view import format_decision, format_host_names, format_host_outcome
-from kilonova.api.scheduler.policy import CAPACITY, RECORD, SIMULATE
+from kilonova.api.scheduler.policy import CAPACITY, RECORD, SIMULATE, SURVIVAL
 from kilonova.api.scheduler.request_types import SchedulerRequest
-from kilonova.compute import scheduling_dry_run, scheduling_recording
+from kilonova.compute import scheduling_dry_run, scheduling_recording, survival
 from kilonova.compute.scheduling_dry_run import DryRunRequest
 from kilonova.http.fields import UUID, Bool, Field, Int, Map, Obj, Param, Query, Raw, Str, wrap
 from kilonova.http.operation import Op
 
 _TEXT = Str(1, 255)
-_MAX_SERVERS = 1000
+_MAX_SERVERS, _MAX_LOST_HOSTS = 1000, 1000
 _MAX_RECORDED, _DEFAULT_RECORDED = 5000, 1000
 
 FILTER_SWITCHES = Field("filters", Map(r"^[\w.-]{1,255}$", Bool(strict=True), max=100))
@@ -39,6 +39,7 @@ SIMULATE_BODY = wrap(
 )
 CAPACITY_BODY = wrap("capacity", Obj(*_REQUEST_FIELDS))
 
+LOST_HOSTS = Query((Param("hosts", Int(1, _MAX_LOST_HOSTS), once=True),), strict=True)
 RECORDING = Query((Param("decisions", Int(1, _MAX_RECORDED)),), strict=True)
 
 
@@ -69,6 +70,11 @@ def get_capacity(req: SchedulerRequest) -> dict[str, Any]:
     return {"capacity": msgspec.to_builtins(result)}
 
 
+def check_survival(req: SchedulerRequest) -> dict[str, Any]:
+    """Show whether the protected servers would find new hosts after the loss of the fullest host, or of several."""
+    return {"survival": msgspec.to_builtins(survival.check(req.api, req.ctx, int(req.query.get("hosts", 1))))}
+
+
 def record(req: SchedulerRequest) -> dict[str, Any]:
     """Export the latest scheduling requests, oldest first, and the hosts' current state, for `kilonova replay`."""
     result = scheduling_recording.record(req.api, int(req.query.get("decisions", _DEFAULT_RECORDED)))
@@ -78,5 +84,6 @@ def record(req: SchedulerRequest) -> dict[str, Any]:
 OPS: Final = (
     Op("POST", "/simulate", simulate, policy=SIMULATE, body=SIMULATE_BODY, errors=(400, 503)),
     Op("POST", "/capacity", get_capacity, policy=CAPACITY, body=CAPACITY_BODY, errors=(400, 503)),
+    Op("GET", "/survival", check_survival, policy=SURVIVAL, query=LOST_HOSTS, errors=(400, 503)),
     Op("GET", "/recording", record, policy=RECORD, query=RECORDING, errors=(503,)),
 )
