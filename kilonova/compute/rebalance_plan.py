@@ -15,6 +15,7 @@ from kilonova.compute.aggregates import AggregateNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.servers import migration_setup
+from kilonova.core.concurrency import run_token
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.scheduling.move_plan import Goal, HostLoad, MovableServer, PlanRebalance
@@ -83,7 +84,9 @@ def plan(api: ApiContext, ctx: Context, request: RebalanceRequest) -> RebalanceP
             unreachable.append(cell.name or cell.uuid)
         else:
             usable |= (in_cell := rows[0] & chosen)
-            candidates.add(cell, [server for server in rows[1] if server.host in in_cell], rows[2])
+            for page in move_planning.iter_hosted_servers(cell.database) if in_cell else ():
+                candidates.add(cell, [server for server in page if server.host in in_cell], rows[1])
+                run_token.yield_to_waiters()
     max_moves = request.max_moves or settings.rebalance_max_moves
     threshold = settings.rebalance_spread_threshold if request.threshold is None else request.threshold
     pinned = tuple({member.source or "" for member in candidates.staying})
@@ -112,11 +115,11 @@ def _select_hosts(api: ApiContext, request: RebalanceRequest) -> set[str]:
     return chosen
 
 
-def _read_cell(api: ApiContext, connection: Connection) -> tuple[set[str], list[Server], MoveFacts]:
-    """Return a cell's hosts that are enabled and up, and its servers with their facts."""
+def _read_cell(api: ApiContext, connection: Connection) -> tuple[set[str], MoveFacts]:
+    """Return a cell's hosts that are enabled and up, and the facts of its servers."""
     rows = services.list_services(connection, binary=hosts.COMPUTE)
     usable = {row.host for row in rows if move_batches.takes_servers(api, row)}
-    return usable, move_planning.list_hosted_servers(connection), move_planning.read_facts(connection)
+    return usable, move_planning.read_facts(connection)
 
 
 class _Candidates:
@@ -136,7 +139,7 @@ class _Candidates:
         self.staying: list[Member] = []
 
     def add(self, cell: Cell, servers: list[Server], facts: MoveFacts) -> None:
-        """Add the servers of a cell."""
+        """Add servers of a cell."""
         ready = list(self._iter_ready(servers, facts))
         specs = migration_setup.build_planning_specs(self._api, ready, cell.uuid, facts.hosts_to_clean)
         for server in ready:

@@ -160,7 +160,7 @@ def _to_float_array(values: Sequence[float | None]) -> Floats:
 
 def _build_multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence[HostState]) -> Floats:
     """Return the multipliers as one column for all hosts or, if some aggregate overrides one, a column per host."""
-    configured = [row.sign * _get_configured_multiplier(row, request.settings) for row in weighers]
+    configured = [row.sign * get_configured_multiplier(row, request.settings) for row in weighers]
     column = np.array(configured, dtype=np.float64).reshape(len(weighers), 1)
     overridden = [row.metadata_key in request.snapshot.aggregates.keys for row in weighers]
     if not any(overridden):
@@ -168,7 +168,7 @@ def _build_multipliers(weighers: Sequence[Weigher], request: Request, states: Se
     full = np.repeat(column, len(states), axis=1)
     for number, weigher in enumerate(weighers):
         if overridden[number]:
-            default = _get_configured_multiplier(weigher, request.settings)
+            default = get_configured_multiplier(weigher, request.settings)
             full[number] = weigher.sign * np.array(_get_host_multipliers(weigher.metadata_key, default, states))
     return full
 
@@ -181,6 +181,7 @@ def _get_host_multipliers(key: str, default: float, states: Sequence[HostState])
     return [multipliers[aggregates] for aggregates in keys]
 
 
-def _get_configured_multiplier(weigher: Weigher, settings: SchedulerSettings) -> float:
+def get_configured_multiplier(weigher: Weigher, settings: SchedulerSettings) -> float:
+    """Return a weigher's multiplier for the hosts whose aggregates do not override it."""
     multiplier = weigher.multiplier
     return float(getattr(settings, multiplier)) if isinstance(multiplier, str) else multiplier

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -131,6 +132,27 @@ def test_a_cold_migration_crosses_cells_under_the_rule_of_a_resize(people: Deplo
     assert "cross_cell" in admin.refused(403, "POST", f"/hosts/{ONE}/batch", body, service="/scheduler")
     assert admin.get(f"/os-services?host={ONE}")["services"][0]["status"] == "enabled"
     delete(admin, own)
+    clear(people)
+
+
+def test_one_rebalancing_spreads_the_servers_within_each_cell(people: DeploymentUsers) -> None:
+    for host in (ONE, ONE, TWO, TWO):
+        migrate(people, boot(people.demo)["id"], host)
+    before, body = [rows(people, cell).keys() for cell in CELLS], {"rebalance": {"goal": "spread"}}
+    with ThreadPoolExecutor(4) as pool:
+        requests = [
+            pool.submit(people.admin.status, "POST", "/rebalance", body, service="/scheduler") for _ in range(4)
+        ]
+    assert sorted(request.result() for request in requests) == [202, 409, 409, 409]
+
+    def read() -> dict[str, Any]:
+        return people.admin.get("/rebalance", service="/scheduler")["rebalance"]
+
+    wait_until(lambda: read()["status"] == "done")
+    assert sorted((row["source"], row["status"]) for row in read()["servers"]) == [(ONE, "moved"), (TWO, "moved")]
+    assert [rows(people, cell).keys() for cell in CELLS] == before
+    assert [len(set(rows(people, cell).values())) for cell in CELLS] == [2, 2]
+    wait_until_consistent(people)
     clear(people)
 
 

@@ -104,6 +104,19 @@ def test_cpus_and_devices_are_claimed_anew_on_the_destination(here: RunningCloud
     assert not pinned_servers.get_free_hardware(here, TWO)[1].get("20b5")
 
 
+def test_plans_count_the_cpus_and_devices_of_their_earlier_moves(here: RunningCloud, command: Command) -> None:
+    flavor = pinned_servers.flavor(here, "planned", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
+    for host in (ONE, ONE, TWO):  # each host has two devices
+        on(here, host, flavorRef=flavor)
+    plan = json.loads(command("host", "drain", ONE, "--plan", "-f", "json")[1])
+    assert [(row["destination"], "devices of gpu" in (row["reason"] or "")) for row in plan] == [
+        (TWO, False),
+        (None, True),
+    ]
+    plan = json.loads(command("rebalance", "--pack", "--plan", "-f", "json")[1])["servers"]
+    assert [(row["status"], "devices of gpu" in row["reason"]) for row in plan] == [("stays", True)] * 2
+
+
 def test_a_host_is_drained_and_restored(here: RunningCloud, command: Command) -> None:
     admin, servers = here.admin, {status: on(here, ONE) for status in ("ACTIVE", "PAUSED", "SHUTOFF", "SUSPENDED")}
     for status, action in (("PAUSED", "pause"), ("SHUTOFF", "os-stop"), ("SUSPENDED", "suspend")):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Iterator
+from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
@@ -11,9 +12,11 @@ from kilonova.db.cell_schema import share_mapping
 from kilonova.db.queries import migrations
 from kilonova.db.queries.servers import COLUMNS, I, from_row
 from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
 
+_PAGE: Final = 200
 _HOSTED = (I.host.is_not(None), I.deleted == sa.false(), I.hidden == sa.false())
-_SERVERS = sa.select(*COLUMNS).where(*_HOSTED).order_by(I.id)
+_SERVERS = sa.select(*COLUMNS).where(*_HOSTED, I.id > sa.bindparam("b_after")).order_by(I.id).limit(_PAGE)
 _USAGE = sa.select(I.host, sa.func.sum(I.memory_mb), sa.func.sum(I.vcpus)).where(*_HOSTED).group_by(I.host)
 _WITH_SHARES = sa.select(share_mapping.c.instance_uuid).distinct()
 
@@ -42,9 +45,16 @@ def read_facts(connection: Connection) -> MoveFacts:
     return MoveFacts(unconfirmed, frozenset(connection.execute(_WITH_SHARES).scalars()), hosts_to_clean)
 
 
-def list_hosted_servers(connection: Connection) -> list[Server]:
-    """Return all servers that are on a host, oldest first."""
-    return [from_row(row) for row in connection.execute(_SERVERS)]
+def iter_hosted_servers(database: Database) -> Iterator[list[Server]]:
+    """Yield all servers that are on a host, oldest first, in pages: all at once would take much memory and time."""
+    after = 0
+    while True:
+        with database.read() as connection:
+            page = [from_row(row) for row in connection.execute(_SERVERS, {"b_after": after})]
+        if not page:
+            return
+        yield page
+        after = page[-1].id
 
 
 def sum_usage_by_host(connection: Connection) -> dict[str, tuple[int, int]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from operator import sub, truediv
 from typing import Final
 
 import numpy as np
@@ -84,6 +85,8 @@ class HostModel:
         amounts = np.array([self._get_amounts(row) for row in rows], dtype=np.float64).reshape(-1, 2, len(LOAD_CLASSES))
         self.capacity: Floats = np.where(amounts[:, 0] > 0, amounts[:, 0], np.inf).T.copy()
         self.used: Floats = amounts[:, 1].T.copy()
+        self._capacity: list[list[float]] = self.capacity.T.tolist()  # by host; numpy is slow for single hosts
+        self._used: list[list[float]] = self.used.T.tolist()
         self.loads: Floats = (self.used / self.capacity).max(axis=0)
         self.versions = np.zeros(len(rows), dtype=np.int64)
         self._with_hardware: dict[int, list[PlannedServer]] = {}  # by the host that the plan has moved them to
@@ -104,7 +107,7 @@ class HostModel:
 
     def get_load_without(self, host: int, size: Size) -> float:
         """Return the load that a host would have without one server of this size."""
-        return float(((self.used[:, host] - size) / self.capacity[:, host]).max())
+        return float(max(map(truediv, map(sub, self._used[host], size), self._capacity[host])))
 
     def fits(self, claim: Claim) -> bool:
         """Return whether all amounts of an allocation request are free."""
@@ -125,8 +128,8 @@ class HostModel:
         for inventory, amount in self._list_amounts(server, self.states[host].uuid):
             if inventory in free:
                 free[inventory] -= sign * amount
-        self.used[:, host] += [sign * amount for amount in server.size]
-        self.loads[host] = (self.used[:, host] / self.capacity[:, host]).max()
+        used = self._used[host] = [old + sign * new for old, new in zip(self._used[host], server.size, strict=True)]
+        self.used[:, host], self.loads[host] = used, max(map(truediv, used, self._capacity[host]))
         self.versions[host] += 1
         state = self.states[host]  # its I/O operations stay the same, because a move is a temporary load
         self.states[host] = replace(add_servers(state, server.spec.flavor, sign), num_io_ops=state.num_io_ops)

@@ -14,6 +14,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from kilonova.bus.calls import PlanMoves, PlannedMoves
+from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count
 from kilonova.core.pci.placement import get_providers
@@ -33,7 +34,7 @@ from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import sum_resources
 from kilonova.scheduler.topology import offer_of, requested_hardware
-from kilonova.scheduler.weighing import Floats, Ranking
+from kilonova.scheduler.weighing import Floats, Ranking, get_configured_multiplier
 
 _MAX_WEIGHED: Final = 8  # of the hosts that serve a goal equally well
 _SOFT_POLICIES: Final = {"soft-affinity": 1, "soft-anti-affinity": -1}
@@ -77,6 +78,7 @@ class Planner:
 
         Raises NoValidHost and the other errors of the scheduler.
         """
+        run_token.yield_to_waiters()
         request = self._requests.build(server)
         candidates = self._requests.get_candidates(server, request)
         fitting = [found for host in candidates.claims if (found := self._fit(server, request, candidates, host))]
@@ -103,6 +105,7 @@ class Planner:
 
         The weighers choose among hosts of equal cost. No host is accepted that suits a soft group policy less.
         """
+        run_token.yield_to_waiters()
         try:
             request = self._requests.build(server)
             candidates = self._requests.get_candidates(server, request)
@@ -131,16 +134,29 @@ class Planner:
                 rejections[host] = rejection
                 if is_shared:
                     candidates.rejected_at[host] = self.model.versions[host]
-        if len(accepted) > 1:
-            ranking = Ranking(self._weighers, request, [found.state for found in accepted])
-            return accepted[int(ranking.compute_scores(range(len(accepted)))[0].argmax())]
         if accepted:
-            return accepted[0]
+            return self._select_heaviest(request, accepted)
         example = int(next(mask for mask in (allowed, offered, wanted) if mask.any()).argmax())
         why = rejections.get(example) if allowed[example] else excluded_by or candidates.rejections.get(example)
         why = why or "Placement does not offer it for this server's zone, aggregates, traits and resources"
         hosts, name = format_count(int(wanted.sum()), "host"), self.model.states[example].host
         return f"Of {hosts} to which it should move, none accepts it. {name}: {why}."
+
+    def _select_heaviest(self, request: Request, accepted: Sequence[Destination]) -> Destination:
+        """Return the host that the weighers prefer. Most tell none apart, and are left out of the slow ranking."""
+        states, overridden = [found.state for found in accepted], request.snapshot.aggregates.keys
+        try:
+            weighers = [
+                row
+                for row in (self._weighers if len(states) > 1 else ())
+                if row.metadata_key in overridden
+                or (get_configured_multiplier(row, request.settings) and len(set(row.weigh(request, states) or ())) > 1)
+            ]
+        except Exception:  # the ranking reports it
+            weighers = list(self._weighers)
+        if not weighers:
+            return accepted[0]
+        return accepted[int(Ranking(weighers, request, states).compute_scores(range(len(states)))[0].argmax())]
 
     def _get_passing(self, request: Request, candidates: CandidateHosts) -> Mask:
         """Return the candidate hosts that pass the filters whose results no move changes."""

@@ -150,22 +150,26 @@ def _find_relief(plan: _Plan, zone: Mask, host: int, mean: float) -> tuple[Plann
     model, load = plan.model, plan.model.loads[host]
     emptier = zone & (load - model.loads > plan.message.threshold)
     left = {size: model.get_load_without(host, size) for size in {server.size for server in plan.servers[host]}}
-    options: dict[Size, tuple[Mask, Floats]] = {}
+    options: dict[Size, tuple[Mask, Floats] | None] = {}
     for server in sorted(plan.servers[host], key=lambda one: (one not in plan.moved, abs(left[one.size] - mean))):
         if server.size not in options:
             loads = model.get_shares_with(server.size).max(axis=0)
-            options[server.size] = emptier & (loads < load) & (left[server.size] < load), loads
-        if (destination := plan.find_host(server, *options[server.size])) is not None:
+            wanted = emptier & (loads < load)
+            options[server.size] = (wanted, loads) if left[server.size] < load and wanted.any() else None
+        if (option := options[server.size]) is None:
+            plan.reasons.pop(server.uuid, None)
+        elif (destination := plan.find_host(server, *option)) is not None:
             return server, destination
     return None
 
 
 def _restore_order(plan: _Plan) -> None:
-    """Make the moves again, each as soon as its destination accepts it, and drop those that block each other.
+    """Make the moves to sources of other moves again, each as soon as it can; drop those that block each other.
 
     This is necessary because a server whose destination was changed leaves its source later than other moves assumed.
     """
-    pending = [(server, server.host) for server in plan.moved]
+    sources = {server.source for server in plan.moved}
+    pending = [(server, server.host) for server in plan.moved if server.host in sources]
     for server, _ in pending:
         plan.move(server, None)
     costs, count = np.zeros(len(plan.servers)), 0
@@ -183,13 +187,23 @@ def _restore_order(plan: _Plan) -> None:
 
 
 def _pack(plan: _Plan, zone: Mask) -> None:
-    """Empty hosts into the other hosts that are in use, beginning with those that need the fewest moves."""
+    """Empty hosts into the other hosts that are in use, beginning with those that take the least moves and room."""
     model = plan.model
     in_use = zone & (model.loads > 0)
+    room = max(1.0, float((1 - model.loads[in_use]).sum()))
+
+    def get_cost(host: int) -> float:
+        return len(plan.servers[host]) / plan.message.max_moves + float(model.loads[host]) / room
+
     progress = True
     while progress:
         progress = False
-        for host in sorted(np.flatnonzero(in_use).tolist(), key=lambda one: (len(plan.servers[one]), model.loads[one])):
+        queue = sorted((get_cost(host), host) for host in np.flatnonzero(in_use).tolist())
+        while queue:
+            cost, host = heapq.heappop(queue)
+            if get_cost(host) > cost:  # it has got servers since
+                heapq.heappush(queue, (get_cost(host), host))
+                continue
             in_use[host] = False
             if _empty_host(plan, in_use, host):
                 progress = True
@@ -200,14 +214,12 @@ def _pack(plan: _Plan, zone: Mask) -> None:
 def _empty_host(plan: _Plan, others: Mask, host: int) -> bool:
     """Move all servers of a host to the fullest of the other hosts that accept them, or else none of its servers."""
     model, servers = plan.model, plan.servers[host]
-    if not servers or model.states[host].host in plan.pinned_hosts:
+    affordable = plan.can_afford(servers)
+    if not servers or model.states[host].host in plan.pinned_hosts or (plan.limited and not affordable):
         return False
     if (model.used[:, host] > np.sum([server.size for server in servers], axis=0)).any():
         return False  # it has other allocations, such as those of a server that is arriving
-    if (model.used[:, host] > (model.capacity[:, others] - model.used[:, others]).clip(0).sum(axis=1)).any():
-        return False
-    affordable = plan.can_afford(servers)
-    if plan.limited and not affordable:
+    if (model.used[:, host] > (model.capacity - model.used).compress(others, axis=1).clip(0).sum(axis=1)).any():
         return False
     capacity, earlier = model.capacity[:, host].tolist(), []
     shares = {one.size: max(a / b for a, b in zip(one.size, capacity, strict=True)) for one in servers}

@@ -142,10 +142,15 @@ class Requests:
             refusal = describe_refusal(error)
             self._placement.responses.clear()  # of the queries that explain the shortage
         by_root = self._placement.take_claims()
-        cell = get_destination_cell(request.spec)
+        cell, flavor, rows = get_destination_cell(request.spec), request.spec.flavor, self._inputs.snapshot.hosts
+        too_full = {  # Placement's response lacks `max_unit`, which agents set to the host's physical size
+            uuid: of_host
+            for uuid, of_host in self._placement.build_claims_on_full_hosts(trace.query).items()
+            if uuid in rows and flavor.vcpus <= rows[uuid].vcpus and flavor.memory_mb <= rows[uuid].memory_mb
+        }
         claims = {
             host: of_host
-            for uuid, of_host in (self._placement.build_claims_on_full_hosts(trace.query) | by_root).items()
+            for uuid, of_host in (too_full | by_root).items()
             if (host := model.index_by_uuid.get(uuid)) is not None and cell in (None, model.states[host].cell_uuid)
         }
         offered = np.zeros(len(model.states), dtype=np.bool_)
