@@ -123,9 +123,7 @@ def random_fleet(cloud: Cloud, seed: int) -> Fleet:
 
 
 @pytest.mark.parametrize("goal", ["spread", "pack"])
-@pytest.mark.parametrize(
-    "seeds", [range(8), pytest.param(range(8, 300), marks=pytest.mark.full)], ids=["few", "many"]
-)
+@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 300), marks=pytest.mark.full)], ids=["few", "many"])
 def test_a_plan_can_be_made_in_its_order_and_leaves_nothing_for_the_next(cloud: Cloud, goal: str, seeds: range) -> None:
     moves = 0
     for seed in seeds:

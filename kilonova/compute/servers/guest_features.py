@@ -47,7 +47,7 @@ class Feature:
 def get_hw_setting(server: Server, key: str) -> Any:
     """Return a server's flavor extra spec `hw:x`, falling back to its image property `hw_x`."""
     value = (server.flavor.get("extra_specs") or {}).get(key)
-    return server.image_properties.get(key.replace(":", "_", 1)) if value is None else value
+    return server.system_metadata.get("image_" + key.replace(":", "_", 1)) if value is None else value
 
 
 def _has_accelerator_ports(_api: ApiContext, server: Server) -> bool:

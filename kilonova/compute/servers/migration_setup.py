@@ -174,9 +174,9 @@ def _adapt_spec(
     interfaces: tuple[dict[str, Any], ...],
 ) -> RequestSpec:
     zone = spec.availability_zone if move.zone is None else move.zone or None
-    of_ports = list_port_requests(
-        server.network_info, (move.flavor or spec.flavor).extra_specs, server.image_properties
-    )
+    vifs = [vif for vif in server.network_info if "pci_request" in vif]
+    extra_specs = (move.flavor or spec.flavor).extra_specs
+    of_ports = list_port_requests(vifs, extra_specs, server.image_properties) if vifs else ()
     of_flavor = move.pci_requests if move.flavor else spec.pci_requests
     return msgspec.structs.replace(
         spec,

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from operator import sub, truediv
 from typing import Final
 
+import msgspec
 import numpy as np
 from msgspec.structs import replace
 
@@ -31,8 +32,7 @@ Size = tuple[int, ...]
 """The amounts of `LOAD_CLASSES` that a server needs."""
 
 
-@dataclass(frozen=True, slots=True)
-class Destination:
+class Destination(msgspec.Struct, frozen=True):
     """A host that accepts a server. state: the host's state, with the devices that it offers to this server."""
 
     host: int
@@ -112,7 +112,10 @@ class HostModel:
     def fits(self, claim: Claim) -> bool:
         """Return whether all amounts of an allocation request are free."""
         free = self._placement.free
-        return all(free.get(inventory, 0) >= amount for inventory, amount in claim.amounts)
+        for inventory, amount in claim.amounts:  # noqa: SIM110 (a generator would take twice as long)
+            if free.get(inventory, 0) < amount:
+                return False
+        return True
 
     def move(self, server: PlannedServer, destination: Destination | None) -> None:
         """Move a server to a destination, or with None back to its source."""

@@ -7,7 +7,8 @@ the goal of a rebalancing, and checks only as many of them as necessary.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import groupby, islice
 from typing import Final
 
 import numpy as np
@@ -30,13 +31,14 @@ from kilonova.scheduler.planner.host_model import LOAD_CLASSES, Destination, Hos
 from kilonova.scheduler.planner.placement_view import PlacementView
 from kilonova.scheduler.planner.requests import CandidateHosts, Mask, PlanInputs, Requests, describe_refusal
 from kilonova.scheduler.plugin_errors import as_no_valid_host
-from kilonova.scheduler.plugins import Check, Filter
+from kilonova.scheduler.plugins import Check, Filter, Weigher
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import sum_resources
 from kilonova.scheduler.topology import offer_of, requested_hardware
-from kilonova.scheduler.weighing import Floats, Ranking, get_configured_multiplier
+from kilonova.scheduler.weighing import Floats, Indices, Ranking, get_configured_multiplier
 
-_MAX_WEIGHED: Final = 8  # of the hosts that serve a goal equally well
+_MAX_WEIGHED: Final = 4  # of the hosts that serve a goal equally well
+_NO_ROOM: Final = "it has too few free resources"
 _SOFT_POLICIES: Final = {"soft-affinity": 1, "soft-anti-affinity": -1}
 """Whether each policy prefers more or fewer members on a host."""
 
@@ -51,6 +53,7 @@ class Planner:
         if unknown := placement.usages.keys() - inputs.snapshot.hosts.keys():
             inputs = dataclasses.replace(inputs, snapshot=inputs.pipeline.find_hosts(inputs.snapshot, unknown))
         self._filters, self._weighers = inputs.pipeline.filters, inputs.pipeline.weighers
+        self._signed_weighers = _list_signed_weighers(inputs)
         self.model = HostModel(placement, inputs.snapshot, inputs.activity)
         self._requests = Requests(inputs, placement, self.model)
         self._needs: dict[int, tuple[RequestSpec, Mapping[str, int], Size, HardwareRequest]] = {}  # by id of the spec
@@ -122,41 +125,48 @@ class Planner:
         remaining = np.flatnonzero(allowed & (candidates.rejected_at != self.model.versions) if is_shared else allowed)
         checks = _prepare([row for row in self._filters if not row.once or request.hosts_of], request)
         rejections = candidates.rejections if is_shared else {}
-        accepted: list[Destination] = []
-        for host in remaining[np.argsort(costs[remaining], kind="stable")].tolist():
-            if accepted and (len(accepted) == _MAX_WEIGHED or costs[host] > costs[accepted[0].host]):
-                break
+
+        def check(host: int) -> Destination | None:
             found = self._fit(server, request, candidates, host)
-            rejection = _find_rejection(checks, found.state) if found else "it has too few free resources"
-            if found and rejection is None:
-                accepted.append(found)
-            elif rejection is not None:
-                rejections[host] = rejection
-                if is_shared:
-                    candidates.rejected_at[host] = self.model.versions[host]
-        if accepted:
-            return self._select_heaviest(request, accepted)
+            if (rejection := _find_rejection(checks, found.state) if found else _NO_ROOM) is None:
+                return found
+            rejections[host] = rejection
+            if is_shared:
+                candidates.rejected_at[host] = self.model.versions[host]
+            return None
+
+        for hosts in _iter_equal_costs(remaining, costs):
+            if accepted := list(islice(filter(None, map(check, hosts)), _MAX_WEIGHED)):
+                return self._select_heaviest(request, accepted)
         example = int(next(mask for mask in (allowed, offered, wanted) if mask.any()).argmax())
         why = rejections.get(example) if allowed[example] else excluded_by or candidates.rejections.get(example)
         why = why or "Placement does not offer it for this server's zone, aggregates, traits and resources"
-        hosts, name = format_count(int(wanted.sum()), "host"), self.model.states[example].host
-        return f"Of {hosts} to which it should move, none accepts it. {name}: {why}."
+        count, name = format_count(int(wanted.sum()), "host"), self.model.states[example].host
+        return f"Of {count} to which it should move, none accepts it. {name}: {why}."
 
     def _select_heaviest(self, request: Request, accepted: Sequence[Destination]) -> Destination:
-        """Return the host that the weighers prefer. Most tell none apart, and are left out of the slow ranking."""
-        states, overridden = [found.state for found in accepted], request.snapshot.aggregates.keys
-        try:
-            weighers = [
-                row
-                for row in (self._weighers if len(states) > 1 else ())
-                if row.metadata_key in overridden
-                or (get_configured_multiplier(row, request.settings) and len(set(row.weigh(request, states) or ())) > 1)
-            ]
-        except Exception:  # the ranking reports it
-            weighers = list(self._weighers)
-        if not weighers:
+        """Return the host that the weighers prefer."""
+        states = [found.state for found in accepted]
+        if len(states) == 1:
             return accepted[0]
-        return accepted[int(Ranking(weighers, request, states).compute_scores(range(len(states)))[0].argmax())]
+        if (index := self._find_unanimous_choice(request, states)) is None:
+            index = int(Ranking(self._weighers, request, states).compute_scores(range(len(states)))[0].argmax())
+        return accepted[index]
+
+    def _find_unanimous_choice(self, request: Request, states: Sequence[HostState]) -> int | None:
+        """Return the first host that no weigher ranks below another one. That is much faster than a `Ranking`."""
+        if self._signed_weighers is None:
+            return None
+        best = set(range(len(states)))
+        for weigher, choose in self._signed_weighers:
+            try:
+                weights = weigher.weigh(request, states)
+            except Exception:  # the ranking reports it
+                return None
+            if weights is not None and len(set(weights)) > 1:
+                top = choose(weights)
+                best = {index for index in best if weights[index] == top}
+        return min(best, default=None)
 
     def _get_passing(self, request: Request, candidates: CandidateHosts) -> Mask:
         """Return the candidate hosts that pass the filters whose results no move changes."""
@@ -222,6 +232,24 @@ class Planner:
         if request.settings.pci_in_placement and (devices := request.spec.pci_requests):
             state = replace(state, offers=tuple(get_providers(devices, claim.mappings) for claim in claims))
         return Destination(host, claims[offer_of(state, server.hardware)], state)
+
+
+def _list_signed_weighers(inputs: PlanInputs) -> list[tuple[Weigher, Callable[[Sequence[float]], float]]] | None:
+    """Return the weighers that count, each with `max` or `min` for its best weight; None if hosts differ in that."""
+    weighers = inputs.pipeline.weighers
+    if any(row.metadata_key in inputs.snapshot.aggregates.keys for row in weighers):
+        return None
+    factors = [row.sign * get_configured_multiplier(row, inputs.settings) for row in weighers]
+    return [(row, max if factor > 0 else min) for row, factor in zip(weighers, factors, strict=True) if factor]
+
+
+def _iter_equal_costs(hosts: Indices, costs: Floats) -> Iterator[list[int]]:
+    """Yield lists of hosts with equal costs, the lowest first. They are sorted only if the first list is not enough."""
+    if len(hosts):
+        own = costs[hosts]
+        yield (cheapest := hosts[own == own.min()].tolist())
+        others = hosts[np.argsort(own, kind="stable")[len(cheapest) :]].tolist()
+        yield from (list(equal) for _, equal in groupby(others, key=costs.__getitem__))
 
 
 def _prepare(filters: Sequence[Filter], request: Request) -> Checks:

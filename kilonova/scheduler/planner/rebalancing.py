@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count
 from kilonova.core.scheduling.move_plan import HostLoad, PlannedMove, PlannedRebalance, PlanRebalance
-from kilonova.scheduler.planner.host_model import Destination, PlannedServer, Size
+from kilonova.scheduler.planner.host_model import Destination, HostModel, PlannedServer, Size
 from kilonova.scheduler.planner.planner import Planner
 from kilonova.scheduler.planner.requests import Mask, PlanInputs, describe_refusal, has_network_constraints
 from kilonova.scheduler.weighing import Floats
@@ -150,8 +150,9 @@ def _find_relief(plan: _Plan, zone: Mask, host: int, mean: float) -> tuple[Plann
     model, load = plan.model, plan.model.loads[host]
     emptier = zone & (load - model.loads > plan.message.threshold)
     left = {size: model.get_load_without(host, size) for size in {server.size for server in plan.servers[host]}}
+    distance = {size: abs(after - mean) for size, after in left.items()}
     options: dict[Size, tuple[Mask, Floats] | None] = {}
-    for server in sorted(plan.servers[host], key=lambda one: (one not in plan.moved, abs(left[one.size] - mean))):
+    for server in sorted(plan.servers[host], key=lambda one: (one.destination is None, distance[one.size])):
         if server.size not in options:
             loads = model.get_shares_with(server.size).max(axis=0)
             wanted = emptier & (loads < load)
@@ -195,10 +196,8 @@ def _pack(plan: _Plan, zone: Mask) -> None:
     def get_cost(host: int) -> float:
         return len(plan.servers[host]) / plan.message.max_moves + float(model.loads[host]) / room
 
-    progress = True
-    while progress:
-        progress = False
-        queue = sorted((get_cost(host), host) for host in np.flatnonzero(in_use).tolist())
+    failed: set[int] = set()  # since the last host was emptied
+    while queue := sorted((get_cost(host), host) for host in np.flatnonzero(in_use).tolist() if host not in failed):
         while queue:
             cost, host = heapq.heappop(queue)
             if get_cost(host) > cost:  # it has got servers since
@@ -206,9 +205,23 @@ def _pack(plan: _Plan, zone: Mask) -> None:
                 continue
             in_use[host] = False
             if _empty_host(plan, in_use, host):
-                progress = True
+                failed.clear()
             else:
                 in_use[host] = True
+                failed.add(host)
+
+
+def _may_fit(model: HostModel, hosts: Mask, servers: list[PlannedServer]) -> bool:
+    """Return whether the hosts have enough room in total, and in pieces of each size that the servers have."""
+    free = (model.capacity - model.used).compress(hosts, axis=1).clip(0)
+    sizes = np.array([server.size for server in servers])
+    if (sizes.sum(axis=0) > free.sum(axis=1)).any():
+        return False
+    for size in (np.array(size) for size in {server.size for server in servers} if any(size)):
+        slots = np.floor(free[size > 0] / size[size > 0, None]).min(axis=0).sum()
+        if slots < (sizes[:, size > 0] // size[size > 0]).min(axis=1).sum():
+            return False
+    return True
 
 
 def _empty_host(plan: _Plan, others: Mask, host: int) -> bool:
@@ -219,7 +232,7 @@ def _empty_host(plan: _Plan, others: Mask, host: int) -> bool:
         return False
     if (model.used[:, host] > np.sum([server.size for server in servers], axis=0)).any():
         return False  # it has other allocations, such as those of a server that is arriving
-    if (model.used[:, host] > (model.capacity - model.used).compress(others, axis=1).clip(0).sum(axis=1)).any():
+    if not _may_fit(model, others, servers):
         return False
     capacity, earlier = model.capacity[:, host].tolist(), []
     shares = {one.size: max(a / b for a, b in zip(one.size, capacity, strict=True)) for one in servers}
