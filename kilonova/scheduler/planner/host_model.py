@@ -36,7 +36,7 @@ class Destination(msgspec.Struct, frozen=True):
     """A host that accepts a server. state: the host's state, with the devices that it offers to this server."""
 
     host: int
-    claim: Claim
+    allocation_request: Claim
     state: HostState
 
 
@@ -145,7 +145,7 @@ class HostModel:
         """Return the amounts that a server takes from its current host, whose root provider is `root`."""
         if server.destination is None:
             return [((root, name), amount) for name, amount in server.resources.items()]
-        amounts = list(server.destination.claim.amounts)
+        amounts = list(server.destination.allocation_request.amounts)
         if server.source is None:
             return amounts
         # A source without an inventory of its own uses a sharing provider too, where the move frees what it takes.
