@@ -93,7 +93,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, choices=range(2, 1001), metavar="2..1000", default=1000)
     parser.add_argument("--servers-per-host", type=int, choices=range(2, 101), metavar="2..100", default=20)
-    parser.add_argument("--runs", type=int, choices=range(1, 101), metavar="1..100", default=3)
+    parser.add_argument("--runs", type=int, choices=range(1, 101), metavar="1..100", default=5)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         fill(Path(directory), args.hosts, args.servers_per_host)

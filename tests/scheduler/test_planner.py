@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,6 +21,7 @@ from kilonova.scheduler.resource_request import sum_resources
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.fake_cloud import SMALL, Cloud, FakePlacement, build_request_spec
+from tests.scheduler.in_process_placement import own_placement
 
 CTX = Context(overwrite=False)
 AVX = "HW_CPU_X86_AVX512F"
@@ -123,7 +125,7 @@ def random_fleet(cloud: Cloud, seed: int) -> Fleet:
 
 
 @pytest.mark.parametrize("goal", ["spread", "pack"])
-@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 300), marks=pytest.mark.full)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", [range(9), pytest.param(range(9, 300), marks=pytest.mark.full)], ids=["few", "many"])
 def test_a_plan_can_be_made_in_its_order_and_leaves_nothing_for_the_next(cloud: Cloud, goal: str, seeds: range) -> None:
     moves = 0
     for seed in seeds:
@@ -245,3 +247,21 @@ def test_ordered_moves_use_up_the_room_but_are_no_lasting_io_load(fleet: Fleet) 
     planned = fleet.scheduler().plan_moves(CTX, PlanMoves(specs))
     assert list(planned.hosts.values()) == ["b", "c"] * 4
     assert [reason.startswith("No valid host") for reason in planned.reasons.values()] == [True]
+
+
+def test_moves_within_a_shared_disk_pool_do_not_use_it_up(cloud: Cloud, tmp_path: Path) -> None:
+    cloud.add_hosts("a", "b")
+    spec, pool, aggregate = sized(1, 1), ids.new_uuid(), ids.new_uuid()
+    servers = tuple(MovableServer(ids.new_uuid(), "a", 0) for _ in range(6))
+    of_host = {"VCPU": {"total": 8}, "MEMORY_MB": {"total": 8192}}
+    providers = [(cloud.uuid_of(host), of_host, "OWNER_NOVA") for host in "ab"]
+    with own_placement(tmp_path) as client:
+        for uuid, inventory, trait in (*providers, (pool, {"DISK_GB": {"total": 7}}, "MISC_SHARES_VIA_AGGREGATE")):
+            generation = client.set_inventory(uuid, inventory, client.ensure_provider(uuid, uuid))
+            client.set_aggregates(uuid, [aggregate], client.set_traits(uuid, [trait], generation))
+        amounts = {cloud.uuid_of("a"): {"VCPU": 1, "MEMORY_MB": 1024}, pool: {"DISK_GB": 1}}
+        request = {"allocations": {uuid: {"resources": resources} for uuid, resources in amounts.items()}}
+        assert all(client.claim(server.uuid, request, "p", "u") for server in servers)
+        scheduler = Scheduler(cloud, client, SchedulerSettings())
+        plan = scheduler.plan_rebalance(CTX, PlanRebalance("spread", (spec,), servers, 9))
+    assert [move.destination for move in plan.moves] == ["b"] * 3
