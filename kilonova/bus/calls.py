@@ -223,7 +223,7 @@ class PlanMoves(msgspec.Struct, frozen=True):
 
     specs: dict[str, RequestSpec]
     sources: dict[str, str] = {}
-    live: frozenset[str] = frozenset()
+    live: tuple[str, ...] = ()
 
 
 class PlannedMoves(msgspec.Struct, frozen=True):

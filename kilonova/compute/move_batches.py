@@ -233,7 +233,7 @@ def plan_drain(
     ready = [server for server in host_servers if server.uuid not in reasons]
     moves = {server.uuid: Move(cross_cell=server.uuid in crossing) for server in ready}
     specs = {one.uuid: migration_setup.build_request_spec(api, one, cell.uuid, moves[one.uuid]) for one in ready}
-    live = frozenset(server.uuid for server in ready if kind.ways[server.vm_state] is _LIVE)
+    live = tuple(server.uuid for server in ready if kind.ways[server.vm_state] is _LIVE)
     planned = api.bus.call(plan_moves, PlanMoves(specs, {one.uuid: one.host or host for one in ready}, live), ctx=ctx)
     reasons |= planned.reasons
     return [

@@ -237,7 +237,7 @@ def test_no_live_migration_is_planned_to_an_older_or_another_hypervisor(cloud: C
     plan = fleet.plan("spread")
     assert (plan.moves, "hypervisor" in plan.reasons[live]) == ((), True)
     specs = {server: replace(spec, ignore_hosts=("a",)) for server, spec in fleet.specs.items()}
-    ordered = fleet.scheduler().plan_moves(CTX, PlanMoves(specs, fleet.hosts, frozenset({live})))
+    ordered = fleet.scheduler().plan_moves(CTX, PlanMoves(specs, fleet.hosts, (live,)))
     assert (ordered.hosts, "hypervisor" in ordered.reasons[live]) == ({cold: "b"}, True)
 
 
