@@ -73,7 +73,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         raise
     api = shared.create_api_context(journals)
     watch_servers(api)
-    notifier = shared.notifier
+    notifier, process_meters = shared.notifier, create_conductor_meters(conf)
     engine = Conductor(
         api,
         WORKFLOWS,
@@ -100,7 +100,6 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
         handlers |= adoption.build_handlers(api, database)
         parts += _create_cell_jobs(conf, api, database, conductor_name, notifier)
-    process_meters = create_conductor_meters(conf)
     reconcilers = ReconcilerLoop(
         api, meters=process_meters, report_only=partial(takeover.is_unfinished, shared.cells.api)
     )

@@ -58,7 +58,7 @@ def recover_host() -> Workflow[NoParams, NoState]:
 
 @dataclass(frozen=True, slots=True)
 class _Situation:
-    """What one call of the step has read. servers, evacuations: the unfinished ones, by server."""
+    """The rows that one call of the step has read. servers, evacuations: the unfinished ones, by server."""
 
     batch: Batch
     servers: Mapping[str, Server]
