@@ -83,7 +83,7 @@ def test_a_rebalancing_makes_the_moves_of_its_plan_and_can_be_paused_and_cancell
     assert hosts == [plan.servers[0].destination, plan.servers[1].destination, HOST]
 
 
-@pytest.mark.parametrize("whole", [True, False], ids=["process", "conductor"])
+@pytest.mark.parametrize("whole", [True, pytest.param(False, marks=pytest.mark.full)], ids=["process", "conductor"])
 @pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.full)])
 def test_each_move_is_made_once_wherever_the_process_is_killed(clouds: Clouds, stride: int, *, whole: bool) -> None:
     for commit in range(1, 1000, stride):
@@ -161,7 +161,10 @@ def test_the_limits_hold_for_a_rebalancing(clouds: Clouds, options: dict[str, in
     assert (len(under_way(cloud)), max(hosts.values())) == (in_all, per_host)
 
 
-@pytest.mark.parametrize(("option", "limit"), [("max_concurrent_moves", 3), ("max_concurrent_moves_per_host", 2)])
+@pytest.mark.parametrize(
+    ("option", "limit"),
+    [pytest.param("max_concurrent_moves", 3, marks=pytest.mark.full), ("max_concurrent_moves_per_host", 2)],
+)
 def test_the_limits_hold_for_two_drains_together(clouds: Clouds, option: str, limit: int) -> None:
     cloud = configured(clouds, **{option: limit})
     add(cloud, 2)
