@@ -33,6 +33,7 @@ OWN_WORK = {
     "create",
     "confirm-after-reset",
     "change-cell",
+    "recover",
     "volume-snapshot",
     "power-update-on",
     "power-update-off",

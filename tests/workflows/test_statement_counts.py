@@ -95,6 +95,7 @@ MAX_COUNTS: Final = {
     "migrate": (264, 35, 14),
     "confirm-after-reset": (37, 4, 3),
     "evacuate": (205, 24, 9),
+    "recover": (177, 18, 10),
     "change-cell": (73, 10, 1),
     "delete_volumes": (77, 14, 2),
     "mirror_aggregates": (35, 6, 2),

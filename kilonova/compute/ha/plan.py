@@ -32,7 +32,7 @@ def build_member(api: ApiContext, server: Server) -> Member:
     """Return the record with which a server waits for its recovery. That of an unprotected one has no priority."""
     policy = protection.get_protection(api.settings, server)
     priority, stopped = policy.priority if policy.protected else None, not protection.is_meant_to_run(server)
-    return Member(server.uuid, server.display_name, priority=priority, stopped=stopped)
+    return Member(server.uuid, server.display_name, source=server.host, priority=priority, stopped=stopped)
 
 
 def plan_recovery(api: ApiContext, ctx: Context, host: str) -> list[Member]:
@@ -53,7 +53,7 @@ def plan_recovery(api: ApiContext, ctx: Context, host: str) -> list[Member]:
         planned = api.bus.call(plan_moves, PlanMoves(specs), ctx=ctx)
         destinations, reasons = planned.hosts, reasons | planned.reasons
     return [
-        replace(member, way=WAY, destination=destinations[member.server])
+        replace(member, way=WAY, destination=destinations[member.server], move_reason=f"Recovers {host}.")
         if member.server in destinations
         else replace(member, status="stays", reason=reasons[member.server])
         for member in (build_member(api, server) for server in host_servers)
