@@ -1,11 +1,12 @@
 /** The scheduler for administrators: capacity and "what if" above, hosts on the left, decisions on the right. */
+import { Hosts } from "../map/hosts.js";
+import { useMap } from "../map/live.js";
 import { html, useEffect, useMemo, useRef, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
 import { Curves } from "./curves.js";
 import { Decision } from "./decision.js";
 import { DecisionList, unfold, WHAT_IF } from "./decision-list.js";
-import { Hosts } from "./hosts.js";
-import { useDecision, useDecisions, useDryRun, useMap } from "./live.js";
+import { useDecision, useDecisions, useDryRun } from "./live.js";
 import { fatesAfter, notableHosts, stepsOf } from "./steps.js";
 import { Capacity, useQuestion, WhatIf } from "./what-if.js";
 

@@ -1,8 +1,8 @@
 /** Curves of the number of servers and of the time that decisions take. uPlot is loaded when they are opened. */
 import { loadScript, loadStyle, usePoll } from "../hooks.js";
+import { total } from "../map/hosts.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
-import { total } from "./hosts.js";
 
 const HEIGHT = 150;
 const WHOLE = [1, 10, 100, 1e3, 1e4, 1e5].flatMap((power) => [power, 2 * power, 5 * power]); // between ticks

@@ -1,20 +1,10 @@
 /** The live data of the view. Each poll is answered at once, and large answers come only after a change. */
-import { api, session } from "../api.js";
+import { api } from "../api.js";
 import { sleep, usePoll } from "../hooks.js";
+import { INTERVAL } from "../map/live.js";
 
-const INTERVAL = 700;
 const DRY_RUN_LIFETIME = 60_000; // the map does not show every change that matters, such as new extra specs
 const DEBOUNCE = 120; // milliseconds to wait for more typing before a dry run is sent
-
-/** The map of hosts. excerpt: the query parameters zone, search, offset and hosts. */
-export function useMap(excerpt) {
-  const query = String(new URLSearchParams(excerpt));
-  async function load(signal, previous) {
-    const { version, map } = await api(`scheduler/map?${query}&known=${previous?.version ?? ""}`, { signal });
-    return map ? { ...map, version } : previous;
-  }
-  return usePoll(load, INTERVAL, [query, session.troubledHosts]); // a missed heartbeat does not change the version
-}
 
 /** The latest decisions, newest first. */
 export function useDecisions(onlyFailed) {

@@ -4,10 +4,10 @@ import { compute } from "../compute.js";
 import { count } from "../format.js";
 import { ServerStatus } from "../health.js";
 import { usePoll } from "../hooks.js";
+import { Legend, Squares, useMotion } from "../map/squares.js";
 import { html, useMemo, useState } from "../ui.js";
 import { PollProblem } from "../widgets.js";
 import { Rows } from "./decision-list.js";
-import { Legend, Squares, useMotion } from "./squares.js";
 import { Fit, flavorOption, loadFlavors } from "./what-if.js";
 
 const INTERVAL = 2000;

@@ -5,7 +5,7 @@ import { html } from "../ui.js";
 import { CloudView } from "./cloud.js";
 import { ProjectView } from "./project.js";
 
-await loadStyle(new URL("view.css", import.meta.url));
+await Promise.all(["../map/map.css", "view.css"].map((name) => loadStyle(new URL(name, import.meta.url))));
 
 /** The rest of the address names the unfolded decision, by its number or by its server. */
 export default ({ path: [chosen] }) => html`<${session.admin ? CloudView : ProjectView} chosen=${chosen} />`;
