@@ -82,5 +82,5 @@ function hostsItem(state, total, hosts) {
   const host = ({ name, servers }, index) => html`
     ${index > 0 && ", "}${name}${servers > 0 && html` (${serversLink({ host: name }, count(servers, "server"))})`}`;
   const more = total > shown.length && shown.length > 0 && ` and ${number(total - shown.length)} more`;
-  return item(tone, `${count(total, "host")} ${phrase}`, [shown.map(host), more]);
+  return item(tone, html`<a href="#/hosts">${count(total, "host")} ${phrase}</a>`, [shown.map(host), more]);
 }

@@ -7,6 +7,7 @@
  */
 export const VIEWS = [
   { path: "scheduler", title: "Scheduler", load: () => import("./scheduler/view.js") },
+  { path: "hosts", title: "Hosts", load: () => import("./hosts/view.js"), shown: ({ admin }) => admin },
   { path: "board", title: "Host eligibility", load: () => import("./board/view.js"), shown: ({ admin }) => admin },
   { path: "servers", title: "Servers", load: () => import("./servers/view.js") },
   { path: "networks", title: "Networks", load: () => import("./networks/view.js") },

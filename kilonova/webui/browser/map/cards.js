@@ -10,12 +10,16 @@ export const RESOURCES = [
   { key: "memory_mb", label: "RAM", format: memory },
   { key: "disk_gb", label: "Disk", format: (amount) => memory(amount * 1024) },
 ];
-const FATE_TONES = { winner: "good", alternate: "accent", passed: "accent", fallen: "bad", absent: "muted" };
+const FATE_TONES = {
+  winner: "good", alternate: "accent", passed: "accent", fallen: "bad", absent: "muted",
+  source: "accent", destination: "good", blocked: "warn",
+};
 
 /** The used share of [used, total]. What has no capacity is full. */
 export const percent = ([used, total]) => (total ? Math.round((100 * used) / total) : 100);
 const fillOf = (place) => Math.max(...RESOURCES.map(({ key }) => percent(place[key])));
-const stateBadge = (state) => html`<span class="badge ${HOST_STATES[state].tone}">${HOST_STATES[state].label}</span>`;
+const stateBadge = ({ state, fenced }) => html`
+  <span class="badge ${HOST_STATES[state].tone}">${fenced ? "fenced" : HOST_STATES[state].label}</span>`;
 
 function meters(place) {
   function meter({ key, label }) {
@@ -26,7 +30,12 @@ function meters(place) {
   return html`<div class="meters" aria-hidden="true">${RESOURCES.map(meter)}</div>`;
 }
 
-/** Each map brings new objects for all hosts, so a card compares their contents to skip needless drawing. */
+/**
+ * Each map brings new objects for all hosts, so a card compares their contents to skip needless drawing.
+ *
+ * A view may add to a host: fenced, selected, figure (shown instead of the usage) and note (a line at the bottom).
+ * fate: {kind, label, text}, the host's part in a decision or a plan.
+ */
 export function HostCard({ host, fate, onOpen }) {
   const contents = useMemo(() => JSON.stringify(host), [host]);
   const inside = useMemo(() => html`<${HostContents} host=${host} onOpen=${onOpen} />`, [contents]);
@@ -39,12 +48,13 @@ export function HostCard({ host, fate, onOpen }) {
 
 const HostContents = ({ host, onOpen }) => html`
   <div class="card ${host.state}">
-    <button class="heading" onClick=${() => onOpen(host.name)}>
+    <button class="heading" aria-current=${host.selected ? "true" : null} onClick=${() => onOpen(host.name)}>
       <b>${host.name}</b>
-      ${host.state === "up" ? html`<span>${fillOf(host)}%</span>` : stateBadge(host.state)}
+      ${host.state === "up" ? html`<span>${host.figure ?? `${fillOf(host)}%`}</span>` : stateBadge(host)}
     </button>
     ${meters(host)}
     <${Squares} servers=${host.servers} total=${host.server_count} hostState=${host.state} />
+    ${host.note && html`<small class="note muted">${host.note}</small>`}
   </div>`;
 
 /** A zone, with a histogram of its hosts from empty to full. */
@@ -70,16 +80,33 @@ export function ZoneCard({ zone, onOpen }) {
     </li>`;
 }
 
-export function HostDialog({ host, fate, onClose }) {
-  const dialog = useRef();
-  useLayoutEffect(() => dialog.current.showModal(), []);
+/** The zone, state and usage of a host. children: more terms and their values. */
+export function HostFacts({ host, children }) {
   const resource = ({ key, label, format }) => html`<dt>${label}</dt><dd>${host[key].map(format).join(" of ")}</dd>`;
+  const reason = troubleOf(host.name)?.reason;
+  return html`
+    <dl>
+      <dt>Zone</dt><dd>${host.zone}</dd>
+      <dt>State</dt><dd>${host.state === "up" ? "up" : stateBadge(host)}</dd>
+      ${reason && html`<dt>Disabled</dt><dd>${reason}</dd>`}
+      ${children}
+      ${RESOURCES.map(resource)}
+    </dl>
+    <p class="muted">The totals include overcommitment.</p>`;
+}
+
+export function HostServers({ host }) {
   const server = (row) => html`
     <li key=${row.id} class="row spread">
       <a href="#/servers/${row.id}">${row.name}</a>
       <span><${ServerStatus} server=${row} hostState=${host.state === "down" && host.state} /></span>
     </li>`;
-  const reason = troubleOf(host.name)?.reason;
+  return html`<ul class="stack">${host.servers.map(server)}</ul>`;
+}
+
+export function HostDialog({ host, fate, onClose }) {
+  const dialog = useRef();
+  useLayoutEffect(() => dialog.current.showModal(), []);
   return html`
     <dialog ref=${dialog} class="panel" aria-label=${host.name} closedby="any" onClose=${onClose}>
       <div class="stack">
@@ -87,15 +114,9 @@ export function HostDialog({ host, fate, onClose }) {
           <h2>${host.name}</h2><button onClick=${() => dialog.current.close()}>Close</button>
         </div>
         ${fate && html`<p class="hint">${fate.text}</p>`}
-        <dl>
-          <dt>Zone</dt><dd>${host.zone}</dd>
-          <dt>State</dt><dd>${host.state === "up" ? "up" : stateBadge(host.state)}</dd>
-          ${reason && html`<dt>Disabled</dt><dd>${reason}</dd>`}
-          ${RESOURCES.map(resource)}
-        </dl>
-        <p class="muted">The totals include overcommitment.</p>
+        <${HostFacts} host=${host} />
         <h3>${count(host.servers.length, "server")}</h3>
-        <ul class="stack">${host.servers.map(server)}</ul>
+        <${HostServers} host=${host} />
       </div>
     </dialog>`;
 }

@@ -7,15 +7,19 @@ import { HostCard, HostDialog, percent, RESOURCES, ZoneCard } from "./cards.js";
 import { Legend, useMotion } from "./squares.js";
 
 const FEW_HOSTS = 24; // they get larger cards
-const BLOCK = 60; // cards that the browser skips together; each number of columns in view.css divides it
+const BLOCK = 60; // cards that the browser skips together; each number of columns in map.css divides it
 
 /** The sum of a value over all zones of a map. */
 export const total = (map, value) => map.zones.reduce((sum, zone) => sum + value(zone), 0);
 
-export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
+/**
+ * onOpen(name): replaces the dialog of a host, and must not change between renderings.
+ * origin: where the hosts come from that a large cloud shows below its zones. children: shown above the cards.
+ */
+export function Hosts({ map, error, fateOf, excerpt, setExcerpt, onOpen, origin, children }) {
   const [opened, setOpened] = useState();
   const choose = (changes) => setExcerpt((old) => ({ ...old, offset: 0, ...changes }));
-  const draw = () => map && html`<${Cards} ...${{ map, fateOf, choose }} onOpen=${setOpened} />`;
+  const draw = () => map && html`<${Cards} ...${{ map, fateOf, choose, origin }} onOpen=${onOpen ?? setOpened} />`;
   const cards = useMemo(draw, [map, fateOf]);
   const host = map?.hosts.find((row) => row.name === opened);
   useMotion(map?.hosts);
@@ -29,9 +33,10 @@ export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
       <${PollProblem} error=${error} />
       ${map?.cells_down.map((name) => html`<p class="problem">The cell ${name} is down. Its hosts are missing.</p>`)}
       ${map && html`<${Paging} ...${{ map, excerpt, choose }} />`}
+      ${children}
       ${cards}
       <${Legend} />
-      ${map && session.keys && total(map, (zone) => zone.server_count) === 0 && html`<${FirstSteps} />`}
+      ${!onOpen && map && session.keys && total(map, (zone) => zone.server_count) === 0 && html`<${FirstSteps} />`}
       ${host && html`<${HostDialog} host=${host} fate=${fateOf(host.name)} onClose=${() => setOpened(null)} />`}
     </section>`;
 }
@@ -69,13 +74,13 @@ function Paging({ map: { matching, limit }, excerpt: { zone, offset }, choose })
 
 const blocksOf = (hosts) => [...Map.groupBy(hosts, (_, index) => Math.floor(index / BLOCK)).values()];
 
-function Cards({ map, fateOf, choose, onOpen }) {
+function Cards({ map, fateOf, choose, onOpen, origin }) {
   const size = map.hosts.length <= FEW_HOSTS ? "roomy" : "compact";
   const zoneCard = (zone) => html`<${ZoneCard} zone=${zone} onOpen=${(name) => choose({ zone: name })} />`;
   const hostCard = (host) => html`<${HostCard} key=${host.name} fate=${fateOf(host.name)} ...${{ host, onOpen }} />`;
   const group = ([zone, hosts]) => html`
     <div key=${zone}>
-      <h3>${zone} <span class="muted">${map.grouped ? "from this decision" : count(hosts.length, "host")}</span></h3>
+      <h3>${zone} <span class="muted">${map.grouped ? origin : count(hosts.length, "host")}</span></h3>
       ${blocksOf(hosts).map((block) => html`<ul class="cards ${size}">${block.map(hostCard)}</ul>`)}
     </div>`;
   return html`

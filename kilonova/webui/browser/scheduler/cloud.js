@@ -34,7 +34,8 @@ export function CloudView({ chosen }) {
         <//>
         <${Curves} map=${map.data} decisions=${decisions.data} />
       </div>
-      <${Hosts} map=${map.data} error=${map.error} fateOf=${shown.fateOf} ...${{ excerpt, setExcerpt }} />
+      <${Hosts} map=${map.data} error=${map.error} fateOf=${shown.fateOf} origin="from this decision"
+        ...${{ excerpt, setExcerpt }} />
     </div>`;
 }
 
