@@ -101,7 +101,7 @@ class Program:
         # A pipe would stay open while a child of the program lives.
         with tempfile.TemporaryFile() as file:
             try:
-                code = self._wait([_locate(argv[0]), *argv[1:]], text, file.fileno())
+                code = self._wait([*_supervise(self.timeout), _locate(argv[0]), *argv[1:]], text, file.fileno())
             except OSError as error:
                 raise FencingFailed(reason=f"{self.name} cannot be run: {error.strerror}.") from None
             file.seek(max(0, file.seek(0, os.SEEK_END) - 100 * _MAX_OUTPUT))
@@ -128,6 +128,11 @@ class Program:
             if value and _SECRET_OPTION.search(name):
                 output = output.replace(value, "***")
         return to_printable(" ".join(_TIMESTAMP.sub("", output).split())[-_MAX_OUTPUT:]) or "no output"
+
+
+def _supervise(timeout: float) -> list[str]:
+    """Return a command prefix that ends a program and its children if the conductor is killed, or has stalled."""
+    return [_locate("setpriv"), "--pdeathsig", "TERM", _locate("timeout"), "--kill-after=1", f"{timeout + 1:f}"]
 
 
 def _locate(program: str) -> str:
@@ -183,7 +188,7 @@ class FileFencing:
         try:
             return fencing_file.load(self.path) if self.path else fencing_file.FencingFile()
         except FileInvalid as error:
-            raise FencingFailed(reason=f"[ha] fencing_file cannot be used: {error}.") from None
+            raise FencingFailed(reason=f"[ha] fencing_file cannot be used: {error}") from None
 
     def _find(self, host: str) -> fencing_file.Host:
         return self.load().find(host) or fencing_file.Host(name=host)

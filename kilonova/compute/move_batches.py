@@ -60,7 +60,8 @@ class BatchStatusConflict(Conflict):
 class HostNotUp(Conflict):
     """The host's agent is down, so servers cannot be migrated from or to it."""
 
-    code, message = "host_not_up", "Host {host} is down. Start its agent, or evacuate its servers."
+    code = "host_not_up"
+    message = "Host {host} is down. Start its agent, set its service --up if it is forced down, or evacuate it."
 
 
 @dataclass(frozen=True, slots=True)
@@ -307,6 +308,8 @@ def control_batch(api: ApiContext, ctx: Context, host: str, command: str) -> Bat
     Raises HostNotFound, BatchNotFound and BatchStatusConflict.
     """
     batch, cell = get_latest(api, host), hosts.get_cell(api, host)
+    if batch.kind == move_batches.RECOVERY:  # whose orders have their own policy rule, and are audited
+        raise BatchStatusConflict(do=command, kind=batch.kind, host=host, status="controlled by `kilonova ha`")
     with cell.database.write() as connection:
         changed = move_batches.set_status(connection, batch.uuid, STATUS_BY_COMMAND[command], ("running", "paused"))
         batch = move_batches.read(connection, batch.uuid)

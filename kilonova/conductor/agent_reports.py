@@ -24,6 +24,7 @@ from kilonova.conductor import guest_power_events, host_notifications
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
+from kilonova.core.server import Server
 from kilonova.db.queries import host_metrics, host_recoveries, hosts, migrations, servers
 from kilonova.sql.engine import Database
 
@@ -77,7 +78,7 @@ class AgentReports:
         agent_seen: HeartbeatCallback | None = None,
         directory: hosts.AgentDirectory | None = None,
         *,
-        resume_guests: bool = False,
+        resume_guests: Callable[[Server], bool] | None = None,
         notifications: Notifications | None = None,
     ) -> None:
         self._notifications = notifications or Notifications(None)

@@ -7,12 +7,13 @@ later corrects any change that is missed here.
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, GuestChanged, GuestChangedReply
 from kilonova.core import states
 from kilonova.core.context import service_context
+from kilonova.core.server import Server
 from kilonova.db.queries import actions, host_recoveries, servers
 from kilonova.sql.engine import Database
 from kilonova.workflows.power import OUTCOMES
@@ -26,14 +27,16 @@ VM_STATES: Final[Mapping[int, str]] = {
 """The server's vm_state for each power state of its guest."""
 
 
-def sync_power_state(cell: Database, change: GuestChanged, *, resume: bool = False) -> GuestChangedReply:
+def sync_power_state(
+    cell: Database, change: GuestChanged, *, resume: Callable[[Server], bool] | None = None
+) -> GuestChangedReply:
     """Store the power state that an agent reported for a guest, unless its server has changed meanwhile.
 
-    resume: the option `resume_guests_state_on_host_boot`. If set, guests that were found powered off are left to the
-    `guests` reconciler, which starts them.
+    resume: returns whether a server is started again after a reboot of its host. If so, a guest that was found powered
+    off is left to the `guests` reconciler.
     """
     server = servers.get(cell, change.server)
-    if server is None or (resume and change.reason == CHANGED_WHILE_AGENT_DOWN):
+    if server is None or (change.reason == CHANGED_WHILE_AGENT_DOWN and resume is not None and resume(server)):
         return GuestChangedReply(settled=True)
     if server.task_state is not None or server.vm_state == states.BUILDING:
         return GuestChangedReply(settled=False)

@@ -79,6 +79,9 @@ def _find_mistake(host: Host, device: Device) -> tuple[str, str] | None:
             return f"options.{name}", f"remove the option {name}: a host is always switched off"
         if not re.fullmatch(r"\w[\w-]*", name) or re.search(r"[\r\n]", value):
             return f"options.{name}", "an option needs a plain name, and a value of one line"
+    words = (*device.command, *device.status_command, *device.options.values())
+    if any(found != HOST_PLACEHOLDER for word in words for found in re.findall(r"(?i)\{\s*host[\w\s]*\}", word)):
+        return "", f"the only placeholder is {HOST_PLACEHOLDER}"
     is_pattern = any(char in host.name for char in "*?[")
     if is_pattern and not any(HOST_PLACEHOLDER in text for text in (*device.command, *device.options.values())):
         return "", f"a device for the pattern {host.name} needs {HOST_PLACEHOLDER}, or it would fence the wrong host"

@@ -12,6 +12,7 @@ from kilonova.cells.cell_databases import API, CELL0
 from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cloud_status import get_database_label
+from kilonova.compute.ha.protection import is_resumed
 from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.conductor import adoption, cloud_metrics
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
@@ -94,7 +95,7 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
             NewHostPolicy.from_conf(conf, all_in_one=False),
             engine.on_heartbeat,
             shared.directory,
-            resume_guests=api.settings.resume_guests_state_on_host_boot,
+            resume_guests=partial(is_resumed, api),
             notifications=notifier,
         )
         handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))

@@ -37,6 +37,7 @@ def off_file(module_project, tmp_path_factory):
     project, folder = module_project, tmp_path_factory.mktemp("fencing")
     project.tiny = ceph.upload(project.admin, ceph.write_raw_tiny(folder / "tiny-raw"), visibility="public")
     (folder / "fencing.yaml").write_text(FILE)
+    (folder / "fencing.yaml").chmod(0o600)
     options = f"[DEFAULT]\nresume_guests_state_on_host_boot = true\n[ha]\nfencing_file = {folder}/fencing.yaml\n"
     script, off = Path(__file__).with_name("bmc.py"), folder / "off"
     bmc = subprocess.Popen(["/usr/bin/python3", script, str(PORT), PASSWORD, off, "sh", "-c", POWER_OFF])

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from kilonova.clients.fencing import FencingFailed
+from kilonova.lab.faults import fencing
 from tests.scenario import scheduler_commands, sent_notifications
 from tests.scenario.lab_helpers import add_fault, clear_faults
 from tests.scenario.running_cloud import act, boot, create, start_cloud, volume, wait_for_status
@@ -61,7 +63,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     wait_for_status(here.admin, paused, "PAUSED")
     aggregate = here.admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "rack"}})["aggregate"]["id"]
     here.admin.ok("POST", f"/os-aggregates/{aggregate}/action", {"add_host": {"host": ONE}})
-    assert "Hosts that are recovered: 1." in command("ha", "enable", "--aggregate", "rack")[1]
+    assert "Hosts in mode recover: 1." in command("ha", "enable", "--aggregate", "rack")[1]
     code, text = command("ha", "plan", ONE, "--format=json")
     planned = {row["server"]: row["reason"] for row in json.loads(text)}
     assert (code, next(iter(planned))) == (1, urgent)
@@ -80,7 +82,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
 
     here.admin.ok("POST", f"/servers/{local}/metadata", {"metadata": REBUILD})
     code, text = command("ha", "retry", ONE)
-    assert (code, "Servers evacuated: 1. Not recovered: 0 protected, 1 unprotected." in text) == (0, True)
+    assert (code, "Servers evacuated: 5. Not recovered: 0 protected, 1 unprotected." in text) == (0, True)
     assert show(here, local)[0] == "ACTIVE"
     sent = [
         row for row in sent_notifications.sent(here) if row["event_type"].startswith(("host_recovery.", "ha_mode."))
@@ -102,7 +104,10 @@ def test_nothing_is_evacuated_until_an_operator_confirms_that_an_unfenced_host_i
     add_fault(here, "host-unreachable", host=ONE, fencing="fails")
     assert "kilonova ha confirm-off" in wait_for_recovery(here, ONE, "unfenced")["reason"]
     assert (show(here, server), here.admin.get("/os-migrations")["migrations"]) == (("ACTIVE", ONE), [])
+    late = {"recovery": {"order": "confirm-off", "uuid": "an earlier one"}}
+    assert here.admin.status("PUT", f"/hosts/{ONE}/recovery", late, service=SERVICE) == 409
     assert command("ha", "confirm-off", ONE)[0] == 0
+    assert "controlled by `kilonova ha`" in command("host", "pause", ONE)[1]
     events = wait_for_recovery(here, ONE, "done")["events"]
     assert [event["status"] for event in events if event["user_id"]] == ["evacuating"]
     assert len(events) == 5, "repeated attempts add no events"
@@ -116,7 +121,9 @@ def test_a_host_is_not_fenced_if_it_responds_is_only_reported_or_during_a_pause(
     command("ha", "enable", ONE)
     add_fault(here, "agent-silent", host=ONE)
     wait_for_recovery(here, ONE, "responding")
-    assert "responded to the last check" in command("ha", "confirm-off", ONE)[1]
+    for order in (("pause",), ("resume",), ("cancel", ONE), ("retry", ONE)):
+        command("ha", *order)
+        assert "responded to the last check" in command("ha", "confirm-off", ONE)[1]
     clear_faults(here)
     wait_for_recovery(here, ONE, "returned")
     assert "has sent a heartbeat since" in command("ha", "confirm-off", ONE)[1]
@@ -154,3 +161,21 @@ def test_wrong_modes_and_policies_are_refused(here, command):
         here.admin.refused(400, "POST", "/flavors/42/os-extra_specs", {"extra_specs": wrong})
         with pytest.raises(AssertionError, match="400"):
             create(here.admin, metadata=wrong)
+
+
+@pytest.mark.full
+def test_a_recovery_needs_an_operator_also_while_a_failed_device_is_tried_again(here, command, monkeypatch):
+    statuses, path = [], f"/hosts/{ONE}/recovery"
+
+    def power_off(_device):
+        statuses.append(here.admin.get(path, service=SERVICE)["recovery"]["status"])
+        if len(statuses) < 3:
+            raise FencingFailed(reason="No response.")
+        here.admin.ok("PUT", path, {"recovery": {"order": "cancel"}}, service=SERVICE)  # too late
+
+    monkeypatch.setattr(fencing._PowerSwitch, "power_off", power_off)
+    server = on(here, ONE, metadata=REBUILD)
+    command("ha", "enable", ONE)
+    add_fault(here, "host-unreachable", host=ONE)
+    wait_for_recovery(here, ONE, "done")
+    assert (statuses, show(here, server)[1] != ONE) == (["fencing", "unfenced", "unfenced"], True)

@@ -32,6 +32,7 @@ from kilonova.clients.rest import FixedToken, RestClient, TransportError
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha.protection import is_resumed
 from kilonova.compute.servers import external_events
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
@@ -288,7 +289,7 @@ class SimulatedCloud(Cloud):
             self.bus,
             NewHostPolicy(),
             conductor.on_heartbeat,
-            resume_guests=self.settings.resume_guests_state_on_host_boot,
+            resume_guests=partial(is_resumed, api),
         )
         conductor.start(self.bus, reports.handlers())
         self.loops.append(ReconcilerLoop(api))

@@ -19,6 +19,15 @@ def recover(cloud, _server=""):
     event = Event(clock.utcnow(), "fencing", "")
     recovery = Recovery(ids.new_uuid(), HOST, event.time, 1, event.status, (event,))
     host_recoveries.insert(cloud.files["cell1"], recovery)
+    _evacuate(cloud, recovery)
+
+
+def repeat(cloud):
+    _evacuate(cloud, get_progress(cloud).recovery)
+    cloud.run()
+
+
+def _evacuate(cloud, recovery):
     with preserved(), cloud.files["cell1"].write() as connection:
         transitions.start_evacuation(connection, cloud.api, service_context(), cloud.cell1, recovery, "It is off.")
 

@@ -159,5 +159,5 @@ def test_a_server_follows_neither_a_guest_elsewhere_nor_one_that_is_to_be_resume
     server = server_of(cloud, uuid)
     for host, reason in (("elsewhere", "crashed"), (str(server.host), CHANGED_WHILE_AGENT_DOWN)):
         told = GuestChanged(uuid, host, states.SHUTDOWN, reason, server.version)
-        assert sync_power_state(cloud.files["cell1"], told, resume=True).settled
+        assert sync_power_state(cloud.files["cell1"], told, resume=lambda _server: True).settled
     assert server_of(cloud, uuid).vm_state == states.ACTIVE

@@ -5,14 +5,16 @@ from dataclasses import replace
 import pytest
 
 from kilonova.compute.ha import modes, recoveries
+from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import Context
 from kilonova.db.queries import migrations
+from kilonova.virt.driver import GuestFailed
 from kilonova.workflows.moves.recovery import MAX_ATTEMPTS
 from tests.workflows import move_requests
 from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.live_migration_settings import OTHER
-from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover
+from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover, repeat
 from tests.workflows.scenarios import request_action, rescue
 
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
@@ -114,3 +116,57 @@ def test_a_server_that_awaits_the_confirmation_of_its_resize_is_recovered_and_co
     cloud.run()
     assert [host for host in cloud.driver.hosts() if cloud.guests_on(host)] == [get_live_servers(cloud)[server][1].host]
     assert_stable(cloud)
+
+
+@pytest.mark.parametrize(("failures", "status"), [(1, "done"), (99, "incomplete")])
+def test_a_server_that_fails_to_start_on_its_new_host_is_rebooted_or_stays_named(cloud, monkeypatch, failures, status):
+    (server,) = on_host(cloud, networks="none", metadata=REBUILD)
+    left = [failures]
+
+    def fail_first(name):
+        real = getattr(cloud.driver, name)
+
+        def command(host, *arguments, **options):
+            if host != HOST and not options.get("paused") and left[0]:
+                left[0] -= 1
+                raise GuestFailed(reason="no luck")
+            return real(host, *arguments, **options)
+
+        monkeypatch.setattr(cloud.driver, name, command)
+
+    fail_first("power")
+    fail_first("start")
+    recover(cloud)
+    cloud.run()
+    assert get_progress(cloud).recovery.status == status
+    for remaining, expected in ((99, "incomplete"), (0, "done")) if status == "incomplete" else ():
+        left[0] = remaining
+        repeat(cloud)
+        assert get_progress(cloud).recovery.status == expected
+    assert (describe(cloud, [server]), get_progress(cloud).servers[0].status) == ([("active", True)], "moved")
+
+
+def test_a_repeated_recovery_remembers_which_servers_were_running(cloud):
+    running, rescued = servers = on_host(cloud, 2, networks="none", metadata=REBUILD)
+    rescue(cloud, rescued)
+    cloud.run()
+    cloud.bad_hosts = set(cloud.driver.hosts())
+    recover(cloud)
+    cloud.run()
+    assert describe(cloud, servers) == [("error", False)] * 2
+    cloud.bad_hosts = set()
+    repeat(cloud)
+    assert describe(cloud, (running, rescued)) == [("active", True), ("stopped", True)]
+
+
+@pytest.mark.parametrize(("mode", "resumed"), [(modes.RECOVER, "active"), (modes.REPORT, "stopped")])
+def test_protected_servers_are_started_when_their_host_reboots_before_it_is_fenced(cloud, mode, resumed):
+    servers = [on_host(cloud, networks="none", metadata={"kilonova:ha": policy})[0] for policy in ("restart", "off")]
+    modes.set_mode(cloud.api, ADMIN, "host", HOST, mode)
+    cloud.process.agent.stop_all_guests(HOST)
+    for _ in range(2):
+        cloud.rounds.run("guests")
+        cloud.clock.sleep(GRACE_S + 1)
+        cloud.beat()
+    cloud.run()
+    assert describe(cloud, servers) == [(resumed, False), ("stopped", False)]

@@ -56,7 +56,7 @@ def show_recovery(req: SchedulerRequest) -> dict[str, Any]:
 
 def give_order(req: SchedulerRequest) -> dict[str, Any]:
     """Confirm that a silent host is off, or repeat or cancel its recovery."""
-    return {"recovery": _view(recoveries.give_order(req.api, req.ctx, req.path["host"], req.body["recovery"]["order"]))}
+    return {"recovery": _view(recoveries.give_order(req.api, req.ctx, req.path["host"], **req.body["recovery"]))}
 
 
 def _view(progress: recoveries.Progress) -> dict[str, Any]:
@@ -85,7 +85,9 @@ _MODE = wrap(
         Field("shared_storage", BOOL),
     ),
 )
-_ORDER = wrap("recovery", Obj(Field("order", Enum(*recoveries.ORDERS), required=True)))
+_ORDER = wrap(
+    "recovery", Obj(Field("order", Enum(*recoveries.ORDERS), required=True), Field("uuid", Str(min=1, max=36)))
+)
 
 OPS: Final = (
     Op("GET", "/ha", show, policy=_RULE + "show"),

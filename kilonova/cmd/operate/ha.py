@@ -138,12 +138,10 @@ def _show_overview(overview: Document, form: str) -> int:
             _show_table(overview["modes"], ("Scope", "Name", "Mode", "Shared storage"))
         if overview["recoveries"]:
             print()
-            _show_table(overview["recoveries"], ("Host", "Last heartbeat", "Status", "Reason"))
+            _show_table(overview["recoveries"], ("Host", "Last heartbeat", "Status", "Current", "Reason"))
         applied = [host["mode"] for host in overview["hosts"].values()]
         paused = " All fencing is paused." if overview["paused"] else ""
-        print(
-            f"Hosts that are recovered: {applied.count('recover')}. Only reported: {applied.count('report')}.{paused}"
-        )
+        print(f"Hosts in mode recover: {applied.count('recover')}. In mode report: {applied.count('report')}.{paused}")
         for cell in overview["unreachable_cells"]:
             print(to_printable(f"Cell {cell} is unreachable, so its recoveries are missing."))
     return int(bool(overview["unreachable_cells"]) or any(each["needs_operator"] for each in overview["recoveries"]))

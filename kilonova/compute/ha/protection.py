@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kilonova.compute import extra_spec_rules
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.extra_spec_rules import HA, HA_PRIORITY
+from kilonova.compute.ha import modes
 from kilonova.compute.servers import actions
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core import states
@@ -96,3 +97,14 @@ def is_meant_to_run(server: Server) -> bool:
     if server.vm_state in (states.ERROR, states.RESIZED):
         return server.power_state == states.RUNNING
     return server.vm_state == states.ACTIVE
+
+
+def is_resumed(api: ApiContext, server: Server) -> bool:
+    """Return whether a running server is started again when its host has rebooted.
+
+    A protected one is, because a host may reboot before it is fenced, or before its fencing is confirmed.
+    """
+    if api.settings.resume_guests_state_on_host_boot:
+        return True
+    is_protected = get_protection(api.settings, server).protected
+    return is_protected and modes.load(api.cells.api).get(server.host or "").mode == modes.RECOVER

@@ -67,11 +67,16 @@ def _list_members(connection: Connection, recovery: Recovery) -> tuple[Member, .
     return next((batch.servers for batch in batches if batch.uuid == recovery.batch), ())
 
 
-def give_order(api: ApiContext, ctx: Context, host: str, order: str) -> Progress:
-    """Apply a key of ORDERS to a host's latest recovery. Raises HostNotFound, RecoveryNotFound and RecoveryConflict."""
-    cell, uuid = hosts.get_cell(api, host), get_latest(api, host).recovery.uuid
+def give_order(api: ApiContext, ctx: Context, host: str, order: str, uuid: str | None = None) -> Progress:
+    """Apply a key of ORDERS to a host's latest recovery. Raises HostNotFound, RecoveryNotFound and RecoveryConflict.
+
+    uuid: the recovery that the operator has seen, if the order must not apply to a later one.
+    """
+    cell, latest = hosts.get_cell(api, host), get_latest(api, host).recovery
+    if uuid not in (None, latest.uuid):
+        raise RecoveryConflict(host=host, status=latest.status, why=f"it is meant for the recovery {uuid}")
     with cell.database.write() as connection:
-        if (recovery := host_recoveries.lock(connection, uuid)) is None:
+        if (recovery := host_recoveries.lock(connection, latest.uuid)) is None:
             raise RecoveryNotFound(host=host)
         if why := ORDERS[order](connection, api, ctx, cell.uuid, recovery):
             raise RecoveryConflict(host=host, status=recovery.status, why=why)
@@ -83,8 +88,9 @@ def _confirm_off(connection: Connection, api: ApiContext, ctx: Context, cell: st
         return "the host is known to be off already"
     if host_recoveries.lock_agent(connection, recovery.host) != (recovery.last_heartbeat, recovery.agent_epoch):
         return "the host has sent a heartbeat since"
-    if recovery.status == "responding":
-        return "the host responded to the last check. If it is off now, wait for the next one"
+    if recovery.responds:
+        remedy = "wait for the next one" if recovery.status in PENDING else "retry the recovery"
+        return f"the host responded to the last check. If it is off now, {remedy}"
     transitions.start_evacuation(
         connection, api, ctx, cell, recovery, "An operator has confirmed that the host is off."
     )
@@ -105,11 +111,9 @@ def _retry(connection: Connection, api: ApiContext, ctx: Context, cell: str, rec
 
 
 def _cancel(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
-    if recovery.status == "fencing":
-        return "a fence device may be switching the host off. Wait for the result"
-    if recovery.status in PENDING:
+    if recovery.status in PENDING:  # the owner stays, whose fence device may still switch the host off
         reason = "An operator has cancelled the recovery."
-        transitions.set_status(connection, api, recovery, "cancelled", reason, ctx.user_id, owner=None)
+        transitions.set_status(connection, api, recovery, "cancelled", reason, ctx.user_id)
     elif recovery.status == EVACUATING and recovery.batch:
         move_batches.set_status(connection, recovery.batch, "cancelling", ("running", "paused"))
         reason = "An operator has cancelled the evacuations that have not started."

@@ -6,6 +6,8 @@ import logging
 from functools import partial
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from kilonova.bus.notifications import wrap_versioned
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
@@ -16,7 +18,7 @@ from kilonova.core.context import Context
 from kilonova.db.queries import host_recoveries, journal, move_batches, services
 from kilonova.db.queries.host_recoveries import EVACUATING, Event, Recovery
 from kilonova.db.queries.hosts import COMPUTE
-from kilonova.db.queries.move_batches import RECOVERY, Batch
+from kilonova.db.queries.move_batches import RECOVERY, Batch, Member
 from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.sql.connection import Connection
 
@@ -85,9 +87,15 @@ def start_evacuation(
     """
     host = recovery.host
     services.set_forced_down(connection, services.find_service(connection, host, COMPUTE).id, forced_down=True)
+    members: list[Member] = []
     for earlier in move_batches.list_for_host(connection, host):
         move_batches.set_status(connection, earlier.uuid, "cancelling", ("running", "paused"))
-    batch = Batch(ids.new_uuid(), RECOVERY, host, "running", api.settings.max_evacuations_per_host)
+        if earlier.uuid == recovery.batch:  # only its records know which servers were running, and which have left
+            members = [
+                replace(each, status="waiting", attempts=0, busy_since=None) if each.status == "stays" else each
+                for each in earlier.servers
+            ]
+    batch = Batch(ids.new_uuid(), RECOVERY, host, "running", api.settings.max_evacuations_per_host, tuple(members))
     move_batches.insert(connection, batch)
     journal.insert(
         connection, journal.CELL, NewWorkflow(batch.uuid, "recover_host", batch.uuid, NO_PARAMS, ctx.to_message())

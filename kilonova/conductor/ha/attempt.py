@@ -25,10 +25,11 @@ from kilonova.db.queries.host_recoveries import PENDING, Recovery
 from kilonova.sql.connection import Connection
 
 RETURNED: Final = ("returned", "The host sends heartbeats again.")
+SWITCHED_OFF: Final = ("cancelled", "High availability was switched off for the host.")
 CHECK_VALID_S: Final = 5.0
 """Seconds after a check without response in which a fence device may be started."""
 _CONTROL_HOSTS: Final = 3
-_CONFIRM: Final = "If it is off, confirm that with `kilonova ha confirm-off`."
+_CONFIRM: Final = "If the host is off, confirm that with `kilonova ha confirm-off`."
 
 Verdict = tuple[str, str]
 """A recovery's next status, and the reason."""
@@ -38,10 +39,10 @@ class _Stop(Exception):
     """Ends an attempt without fencing. args: the verdict, or nothing if the status stays."""
 
 
-def find_hold(api: ApiContext, all_modes: modes.Modes, silence: Silence, host: str) -> Verdict | None:
-    """Return why no conductor may fence a silent host now, whatever a check would show."""
+def _find_hold(api: ApiContext, all_modes: modes.Modes, silence: Silence, host: str) -> Verdict | None:
+    """Return why no conductor may fence a host now that does not respond."""
     if all_modes.get(host).mode == modes.OFF:
-        return "cancelled", "High availability was switched off for the host."
+        return SWITCHED_OFF
     if all_modes.paused:
         return "held", "An operator has paused all fencing."
     if outage := silence.find_outage(host):
@@ -51,7 +52,12 @@ def find_hold(api: ApiContext, all_modes: modes.Modes, silence: Silence, host: s
 
 @dataclass(slots=True)
 class Attempt:
-    """An attempt. recovery: as it was claimed, with this attempt as its owner. get_silence: the latest reading."""
+    """An attempt. The host is checked also if it may not be fenced, because an operator's confirmation relies on that.
+
+    recovery: as it was claimed, with this attempt as its owner.
+    get_silence: returns the latest reading of the heartbeats.
+    is_early: the conductor's `startup_delay` has not passed.
+    """
 
     api: ApiContext
     cell: str
@@ -59,30 +65,37 @@ class Attempt:
     meters: Meters
     get_silence: Callable[[], Silence]
     recovery: Recovery
+    is_early: bool = False
     checked_at: float = float("-inf")
+    responds: bool | None = None
 
     def run(self) -> None:
         """Check the host, fence it if nothing forbids that, and store the result."""
         try:
             self._require_no_response()
-            self._require_room()
+            if self.is_early:
+                raise _Stop("held", "The conductor has just started: see [ha] startup_delay.")
             if modes.load(self.api.cells.api).get(self.recovery.host).mode == modes.REPORT:
                 raise _Stop("reported", "The host does not respond. It would be fenced, but its mode is report.")
+            self._require_room()
             self._start_evacuation(self._fence())
         except _Stop as stop:
             self._release(stop.args)
 
     def _require_no_response(self) -> None:
-        """Stop unless the host does not respond to a check to which a working host does."""
+        """Stop if the host responds, if a safeguard applies, or if working hosts do not respond either."""
         silence, host = self.get_silence(), self.recovery.host
         if host not in silence.heartbeats:
             raise _Stop
         try:
-            if response := self.fencing.check(host, silence.heartbeats[host].address):
-                raise _Stop("responding", f"The host is not fenced: only its agent is down or cut off. {response}")
+            response = self.fencing.check(host, silence.heartbeats[host].address)
         except FencingFailed as error:
             raise _Stop("held", f"The host cannot be checked. {error.text}") from None
-        self.checked_at = clock.monotonic()
+        self.checked_at, self.responds = clock.monotonic(), response is not None
+        if response is not None:
+            raise _Stop("responding", f"The host is not fenced: only its agent is down or cut off. {response}")
+        if hold := _find_hold(self.api, modes.load(self.api.cells.api), self.get_silence(), host):
+            raise _Stop(*hold)
         if not any(self._responds(beat.host, beat.address) for beat in silence.list_reporting()[:_CONTROL_HOSTS]):
             raise _Stop(
                 "held", "Working hosts do not respond to the check either: see [ha] check_ports and the firewalls."
@@ -131,20 +144,26 @@ class Attempt:
         if clock.monotonic() - self.checked_at > CHECK_VALID_S / 2:
             self._require_no_response()
         silence, all_modes, host = self.get_silence(), modes.load(self.api.cells.api), self.recovery.host
-        if hold := find_hold(self.api, all_modes, silence, host):
+        if hold := _find_hold(self.api, all_modes, silence, host):
             raise _Stop(*hold)
         if not (silence.is_fresh and silence.is_silent(host) and all_modes.get(host).mode == modes.RECOVER):
             raise _Stop
         with self._lock() as (connection, recovery):
             if host_recoveries.lock_agent(connection, host) != (recovery.last_heartbeat, recovery.agent_epoch):
                 raise _Stop(*RETURNED)
-            transitions.set_status(connection, self.api, recovery, "fencing", "The host does not respond.")
+            if recovery.status != "unfenced":  # which needs an operator also while the devices are tried again
+                transitions.set_status(
+                    connection, self.api, recovery, "fencing", "The host does not respond.", responds=False
+                )
         if clock.monotonic() - self.checked_at > CHECK_VALID_S:  # this process or the database has stalled
             raise _Stop
 
     def _start_evacuation(self, device: FenceDevice) -> None:
-        """Evacuate the host. A late heartbeat changes nothing, but one of a new process shows that it is on again."""
-        with self._lock() as (connection, recovery):
+        """Evacuate the host, also if an operator has cancelled meanwhile, for its servers would stay down.
+
+        A late heartbeat changes nothing, but one of a new process shows that the host is on again.
+        """
+        with self._lock((*PENDING, "cancelled")) as (connection, recovery):
             heartbeat = host_recoveries.lock_agent(connection, recovery.host)
             if heartbeat is None or heartbeat[1] != recovery.agent_epoch:
                 raise _Stop(*RETURNED)
@@ -154,7 +173,10 @@ class Attempt:
     def _release(self, verdict: Sequence[str]) -> None:
         try:
             with self._lock() as (connection, recovery):
-                recovery = host_recoveries.update(connection, recovery, owner=None, attempted_at=clock.utcnow())
+                checked = {} if self.responds is None else {"responds": self.responds}
+                recovery = host_recoveries.update(
+                    connection, recovery, owner=None, attempted_at=clock.utcnow(), **checked
+                )
                 if not verdict and recovery.status == "fencing":
                     verdict = ("held", "The fencing was interrupted, and the host is checked again.")
                 if verdict:
@@ -163,10 +185,10 @@ class Attempt:
             return
 
     @contextmanager
-    def _lock(self) -> Iterator[tuple[Connection, Recovery]]:
+    def _lock(self, statuses: Sequence[str] = PENDING) -> Iterator[tuple[Connection, Recovery]]:
         """Open a transaction with the recovery locked. Stop if an operator or another conductor has taken it."""
         with self.api.cells.database(self.cell).write() as connection:
             recovery = host_recoveries.lock(connection, self.recovery.uuid)
-            if recovery is None or recovery.owner != self.recovery.owner or recovery.status not in PENDING:
+            if recovery is None or recovery.owner != self.recovery.owner or recovery.status not in statuses:
                 raise _Stop
             yield connection, recovery

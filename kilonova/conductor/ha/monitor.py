@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from datetime import datetime
 from functools import partial
 from typing import Final
 
@@ -14,7 +15,7 @@ from kilonova.clients.fencing import Fencing
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import modes, transitions
 from kilonova.conductor.ha import metrics
-from kilonova.conductor.ha.attempt import RETURNED, Attempt, Verdict, find_hold
+from kilonova.conductor.ha.attempt import RETURNED, SWITCHED_OFF, Attempt, Verdict
 from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.ha.silence import Silence
 from kilonova.conductor.periodic_job import PeriodicJob
@@ -73,7 +74,7 @@ class HostMonitor(PeriodicJob):
         for host, heartbeat in self._silence.heartbeats.items():
             if host not in handled and self._silence.is_silent(host) and all_modes.get(host).mode != modes.OFF:
                 current += self._open(heartbeat)
-        for recovery in current:
+        for recovery in sorted(current, key=lambda each: each.attempted_at or datetime.min):  # attempts are limited
             if recovery.status in PENDING:
                 self._advance(recovery, all_modes)
 
@@ -101,16 +102,14 @@ class HostMonitor(PeriodicJob):
             self._change(recovery, ("cancelled", "The host was deleted, or has no agent."))
         elif heartbeat.time != recovery.last_heartbeat:
             self._change(recovery, RETURNED)
-        elif not self._silence.is_silent(recovery.host):
-            return
-        elif hold := find_hold(self._api, all_modes, self._silence, recovery.host):
-            if hold != (recovery.status, recovery.events[-1].reason):
-                self._change(recovery, hold)
-        elif clock.monotonic() - self._started_at < self._settings.startup_delay:
-            if recovery.status == "suspected":  # any other conductor may proceed
-                self._change(recovery, ("held", "The conductor has just started: see [ha] startup_delay."))
-        elif recovery.owner is not None or idle_s >= self._api.settings.recovery_retry_interval:
-            self._start_attempt(recovery)
+        elif all_modes.get(recovery.host).mode == modes.OFF:
+            self._change(recovery, SWITCHED_OFF)
+        elif self._silence.is_silent(recovery.host) and (
+            recovery.owner is not None or idle_s >= self._api.settings.recovery_retry_interval
+        ):
+            is_early = clock.monotonic() - self._started_at < self._settings.startup_delay
+            if not is_early or recovery.status == "suspected":  # further attempts are left to older conductors
+                self._start_attempt(recovery, is_early=is_early)
 
     def _change(self, seen: Recovery, verdict: Verdict | None = None, *, owner: str | None = None) -> Recovery | None:
         """Store a verdict, or take or renew the lease for `owner`. Returns None if the recovery has changed."""
@@ -121,9 +120,11 @@ class HostMonitor(PeriodicJob):
                 return transitions.set_status(connection, self._api, seen, *verdict, owner=None, attempted_at=None)
             return host_recoveries.update(connection, seen, owner=owner, attempted_at=clock.utcnow())
 
-    def _start_attempt(self, recovery: Recovery) -> None:
+    def _start_attempt(self, recovery: Recovery, *, is_early: bool) -> None:
         if len(self._attempts) < _MAX_ATTEMPTS and (claimed := self._change(recovery, owner=ids.new_uuid())):
-            attempt = Attempt(self._api, self._cell, self._fencing, self._meters, lambda: self._silence, claimed)
+            attempt = Attempt(
+                self._api, self._cell, self._fencing, self._meters, lambda: self._silence, claimed, is_early
+            )
             self._attempts[recovery.uuid] = attempt
             try:
                 threads.start("fencing", partial(self._run_attempt, attempt))

@@ -2,7 +2,8 @@
 
 A server takes on the state of a guest that was paused, suspended or stopped outside the API. A server that its user has
 stopped or soft-deleted stays so, and its guest is powered off. After a host was powered off, `[DEFAULT]
-resume_guests_state_on_host_boot` restarts the guests that were running on it.
+resume_guests_state_on_host_boot` restarts the guests that were running on it, as high availability does the protected
+ones.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import Final
 from kilonova.bus.calls import Guest, Guests
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha import protection
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.guest_power_events import VM_STATES
@@ -73,13 +75,18 @@ def _find_state_change(api: ApiContext, cell: Cell, server: IdleServerRow, power
     if server.vm_state not in VM_STATES.values() or power_state not in VM_STATES:
         text = f"The guest of server {server.uuid} is {states.POWER_NAMES.get(power_state, power_state)}"
         yield Finding(key, text, partial(_store_state, cell, server, {"power_state": power_state}), routine=True)
-    elif server.vm_state == states.ACTIVE and power_state in _OFF and api.settings.resume_guests_state_on_host_boot:
+    elif server.vm_state == states.ACTIVE and power_state in _OFF and _is_resumed(api, cell, server):
         text = f"Server {server.uuid} ran before its host {server.host} was off; it is started again"
         yield Finding(key, text, partial(_start, api, cell, server), routine=True)
     else:
         values = {"vm_state": VM_STATES[power_state], "power_state": power_state}
         text = f"Server {server.uuid} is {values['vm_state']}, for its guest is"
         yield Finding(key, text, partial(_store_state, cell, server, values))
+
+
+def _is_resumed(api: ApiContext, cell: Cell, server: IdleServerRow) -> bool:
+    current = servers.get(cell.database, server.uuid)
+    return current is not None and protection.is_resumed(api, current)
 
 
 def _store_state(cell: Cell, server: IdleServerRow, values: dict[str, object]) -> bool:

@@ -19,6 +19,7 @@ host_recoveries = sa.Table(
     sa.Column("batch", Uuid),
     sa.Column("owner", sa.String(255)),
     sa.Column("attempted_at", Timestamp),
+    sa.Column("responds", sa.Boolean),
     *timestamps(),
     sa.UniqueConstraint("host", "last_heartbeat", name="host_recoveries_host_heartbeat"),
 )

@@ -39,6 +39,7 @@ class Recovery(msgspec.Struct, frozen=True):
     batch: the uuid of the batch of evacuations, once the host is off.
     owner: identifies the running attempt to check and fence the host, if any.
     attempted_at: when that attempt last renewed its lease, or when the last one ended.
+    responds: whether the host responded to the last check; None if it could not be checked yet.
     """
 
     uuid: str
@@ -50,6 +51,7 @@ class Recovery(msgspec.Struct, frozen=True):
     batch: str | None = None
     owner: str | None = None
     attempted_at: datetime | None = None
+    responds: bool | None = None
 
 
 class Heartbeat(NamedTuple):

@@ -5,8 +5,10 @@ No device is told to switch anything off.
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Collection, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 from kilonova.clients.fencing import FileFencing, Program
@@ -53,6 +55,8 @@ def _check_file(fencing: FileFencing, hosts: Collection[str]) -> str:
     used = {entry.name for entry in map(file.find, hosts) if entry is not None}
     if unused := [entry.name for entry in file.hosts if entry.name not in used]:
         raise CheckWarning(f"These entries apply to no host: {format_names(unused)}.")
+    if Path(fencing.path or "").stat().st_mode & stat.S_IROTH:
+        raise CheckWarning("Every user can read it.", f"chmod o-r {fencing.path}")
     return f"entries: {len(file.hosts)}"
 
 

@@ -25,6 +25,7 @@ from kilonova.cells.cell_databases import Cells
 from kilonova.compute import crash_safe_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha.protection import is_resumed
 from kilonova.compute.initial_data import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.compute.servers.password_encryption import PasswordCipher
@@ -278,7 +279,7 @@ def _create_report_handlers(
             NewHostPolicy.from_conf(conf, all_in_one=True),
             conductor.on_heartbeat if first else None,  # which must see each heartbeat once
             directory,
-            resume_guests=api.settings.resume_guests_state_on_host_boot,
+            resume_guests=partial(is_resumed, api),
             notifications=api.notifications,
         ).handlers()
 

@@ -1,7 +1,8 @@
 """Workflow `recover_host`, in a host's cell: evacuates the protected servers of a host that is known to be off.
 
 It runs a batch like a drain, with three differences. An evacuation cancels the server's task instead of waiting for it,
-because that task cannot finish without the host. Servers start by priority. A failed evacuation is repeated.
+because that task cannot finish without the host. Servers start by priority. A failed evacuation is repeated,
+and so is a failed start on the new host.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.ha import modes, plan, protection, transitions
-from kilonova.compute.servers import migration_setup
+from kilonova.compute.servers import actions, migration_setup
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.evacuate import find_shelved_image
 from kilonova.compute.servers.migration_setup import Move
@@ -26,6 +27,7 @@ from kilonova.core.server import Server
 from kilonova.db.queries import host_recoveries, migrations, move_batches, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.move_batches import Batch, Member
+from kilonova.db.queries.new_workflow import NO_PARAMS
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     NOTHING,
@@ -44,7 +46,7 @@ from kilonova.workflows.moves import batch_steps
 from kilonova.workflows.moves.batch_steps import BatchRun
 
 MAX_ATTEMPTS: Final = 5
-_TRIES: Final = 120  # an hour: if this workflow gives up, the servers stay down
+_TRIES: Final = 30  # a quarter of an hour: if this workflow gives up, the servers stay down
 _SOON_S, _POLL_S = 0.1, 0.5
 _NOT_CANCELLED: Final = ("deleting", "soft-deleting")
 
@@ -123,10 +125,7 @@ def _follow(api: ApiContext, run: BatchRun, now: _Situation, member: Member) -> 
     server = now.servers.get(member.server)
     if server is None or migration is None:
         return replace(member, status="gone", reason=None)
-    if migration.status in ("done", "completed"):
-        if server.vm_state == states.ERROR:
-            reason = f"It has not started on its new host: {batch_steps.get_failure_reason(api, run, migration)}"
-            return replace(member, status="stays", destination=migration.dest_compute, reason=reason)
+    if migration.status in ("done", "completed") and server.vm_state != states.ERROR:
         remark = "It is stopped, because it was not running." if member.stopped else None
         return replace(member, status="moved", destination=migration.dest_compute, reason=remark)
     reason = batch_steps.get_failure_reason(api, run, migration)
@@ -141,7 +140,8 @@ def _check(api: ApiContext, run: BatchRun, now: _Situation, member: Member) -> M
     if server is None:
         return replace(member, status="gone", reason=None)
     if server.host != now.batch.host:
-        return _check_departed(member, server)
+        return _check_departed(api, run, member, server)
+    member = replace(member, priority=plan.build_member(api, server).priority)  # its policy may have changed
     if (runs := protection.get_requested_power(server)) is not None:
         member = replace(member, stopped=not runs)
     if server.uuid in now.evacuations:
@@ -150,19 +150,30 @@ def _check(api: ApiContext, run: BatchRun, now: _Situation, member: Member) -> M
         return batch_steps.mark_busy(member, f"Its task_state is {server.task_state}.")
     if not now.forced_down:
         return replace(member, status="stays", reason="Its host is no longer forced down.")
-    if member.attempts and member.busy_since and clock.age(member.busy_since) < api.settings.recovery_retry_interval:
+    if _awaits_retry(api, member):
         return member
     reason = protection.find_obstacle(api, api.cells.database(run.database), server, shared_storage=now.shared_storage)
     return replace(member, status="stays" if reason else "waiting", reason=reason, busy_since=None)
 
 
-def _check_departed(member: Member, server: Server) -> Member:
-    """Return the record of a server that a task or an operator has moved off the failed host."""
+def _check_departed(api: ApiContext, run: BatchRun, member: Member, server: Server) -> Member:
+    """Return the record of a server that has left the failed host. One that has failed to start there is rebooted."""
+    member = replace(member, destination=server.host)
     if server.task_state is not None:
         return batch_steps.mark_busy(member, f"Its task_state is {server.task_state}.")
-    if server.vm_state == states.ERROR:
-        return replace(member, status="stays", destination=server.host, reason="It has left the host, but is in ERROR.")
-    return replace(member, status="gone", destination=server.host, reason=None)
+    if server.vm_state != states.ERROR:
+        return replace(member, status="moved" if member.way else "gone", reason=None)
+    agent = hosts.get_agent_uncached(api, server.host or "")
+    if member.stopped or member.priority is None or member.attempts >= MAX_ATTEMPTS or agent is None or not agent.up:
+        fault = servers.get_faults(api.cells.database(run.database), [server.uuid]).get(server.uuid)
+        reason = f"It has left the host, but is in ERROR. {fault.message if fault else ''}".strip()
+        return replace(member, status="stays", reason=reason)
+    return member if _awaits_retry(api, member) else replace(member, reason=None)
+
+
+def _awaits_retry(api: ApiContext, member: Member) -> bool:
+    failed_at = member.busy_since if member.attempts else None
+    return failed_at is not None and clock.age(failed_at) < api.settings.recovery_retry_interval
 
 
 def _select(api: ApiContext, now: _Situation, members: Sequence[Member]) -> list[Member]:
@@ -202,10 +213,14 @@ def _store(
 def _start(
     api: ApiContext, run: BatchRun, connection: Connection, member: Member, server: Server, move: Move
 ) -> Member:
-    """Start the evacuation of a server, unless it has changed since it was checked."""
+    """Start a server's evacuation, or its reboot on another host, unless it has changed since it was checked."""
     if not servers.update(connection, server.uuid, {}, version=server.version):
         return member
     ctx, locked = batch_steps.create_context(run), servers.read(connection, server.uuid) or server
+    if locked.host != member.source:
+        child = accept_action(connection, api, ctx, run.database, locked, actions.ROWS["reboot-hard"], NO_PARAMS)
+        connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))
+        return replace(member, reason="It is being rebooted.", attempts=member.attempts + 1, busy_since=clock.utcnow())
     migration_setup.add_record(connection, ctx, locked, move, "evacuation", "accepted")
     child = accept_action(connection, api, ctx, run.database, locked, protection.ACTION, move)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))

@@ -1,7 +1,8 @@
 """The fencing file, the programs that it names, and the check of a host. All addresses are on loopback."""
 
-import os
 import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -62,8 +63,28 @@ def test_a_device_that_hangs_is_killed_with_its_children(fencing, script, tmp_pa
     (device,) = fencing(f"hosts: [{{name: a, fence: [{{command: [{program}]}}]}}]", fence_timeout=1).list_devices("a")
     with pytest.raises(FencingFailed, match="has not finished in 1 seconds"):
         device.power_off()
-    command_line = Path(f"/proc/{(tmp_path / 'child').read_text().strip()}/cmdline")
-    wait_until(lambda: not os.access(command_line, os.R_OK) or not command_line.read_bytes())
+    wait_until_ended(tmp_path / "child")
+
+
+def wait_until_ended(pid_file):
+    def has_ended():
+        try:
+            return not Path(f"/proc/{pid_file.read_text().strip()}/cmdline").read_bytes()
+        except OSError:
+            return True
+
+    wait_until(has_ended)
+
+
+def test_a_device_ends_with_a_conductor_that_is_killed(script, tmp_path):
+    program, child = script("sleep 600 & echo $! >new; mv new child; wait"), tmp_path / "child"
+    code = f"from kilonova.clients.fencing import Program; Program(({str(program)!r},), 600).power_off()"
+    with subprocess.Popen([sys.executable, "-c", code]) as conductor:
+        try:
+            wait_until(child.exists)
+        finally:
+            conductor.kill()
+    wait_until_ended(child)
 
 
 @pytest.mark.parametrize("host", ["-rf", "a\naction=on", "a b"])
@@ -85,6 +106,7 @@ def test_a_host_cannot_inject_options_through_its_name(fencing, host):
         ("{name: a*, fence: [{agent: x, options: {ip: x}}]}", "would fence the wrong host"),
         ("{name: a, check: ['127.0.0.1:22']}", "without ports"),
         ("{name: a, fense: []}", "did you mean fence?"),
+        ("{name: a, fence: [{command: [x, '{hostname}']}]}", "the only placeholder is {host}"),
         ("{name: first}", "first is already in line 2"),
     ],
 )

@@ -44,11 +44,7 @@ function isForcedDown(recovery) {
 
 export const RecoveryStatus = ({ status }) => html`<span class="badge ${STATUSES[status].tone}">${status}</span>`;
 
-/** A failed fence device is tried again and again. The controls of `unfenced` stay in place meanwhile. */
-function controlsOf(recovery) {
-  if (!recovery.current) return { orders: [] };
-  return STATUSES[recovery.status === "fencing" && hasBeen(recovery, "unfenced") ? "unfenced" : recovery.status];
-}
+const controlsOf = (recovery) => (recovery.current ? STATUSES[recovery.status] : { orders: [] });
 
 /** Give it the key of the recovery's UUID, so that an open dialog never applies to a later failure. */
 export function Recovery({ recovery, onChange }) {
@@ -59,7 +55,7 @@ export function Recovery({ recovery, onChange }) {
   const offered = orders.includes(asked);
   useEffect(() => void (offered || setAsked(null)), [offered]); // for example, the host has returned meanwhile
   async function send(order) {
-    await api(hostPath(host, "recovery"), { method: "PUT", body: { recovery: { order } } }).finally(onChange);
+    await api(hostPath(host, "recovery"), { method: "PUT", body: { recovery: { order, uuid: recovery.uuid } } }).finally(onChange);
     setTimeout(focusPanel); // after the dialog has closed
   }
   const press = (order) => (order === "retry" ? request.run(() => send(order)) : setAsked(order));

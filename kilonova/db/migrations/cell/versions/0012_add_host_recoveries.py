@@ -24,6 +24,7 @@ def upgrade() -> None:
         sa.Column("batch", types.Uuid, nullable=True),
         sa.Column("owner", sa.String(length=255), nullable=True),
         sa.Column("attempted_at", types.Timestamp, nullable=True),
+        sa.Column("responds", sa.Boolean(), nullable=True),
         sa.Column("created_at", types.Timestamp, nullable=False),
         sa.Column("updated_at", types.Timestamp, nullable=True),
         sa.PrimaryKeyConstraint("id", name=op.f("pk_host_recoveries")),
