@@ -145,6 +145,9 @@ OURS = {
 OUR_GROUPS = {
     "archive",
     "reconcilers",
+    "ha",
+    "rebalance",
+    "move_batches",
     "simulated",
     "tracing",
     "embedded",
