@@ -55,7 +55,8 @@ export function Recovery({ recovery, onChange }) {
   const offered = orders.includes(asked);
   useEffect(() => void (offered || setAsked(null)), [offered]); // for example, the host has returned meanwhile
   async function send(order) {
-    await api(hostPath(host, "recovery"), { method: "PUT", body: { recovery: { order, uuid: recovery.uuid } } }).finally(onChange);
+    const body = { recovery: { order, uuid: recovery.uuid } };
+    await api(hostPath(host, "recovery"), { method: "PUT", body }).finally(onChange);
     setTimeout(focusPanel); // after the dialog has closed
   }
   const press = (order) => (order === "retry" ? request.run(() => send(order)) : setAsked(order));
