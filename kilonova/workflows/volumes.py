@@ -18,12 +18,13 @@ from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
-from kilonova.db.queries import block_devices, servers
+from kilonova.db.queries import block_devices, journal, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
+    CommandFailed,
     Done,
     Failure,
     Outcome,
@@ -104,9 +105,10 @@ def detach_volume() -> Workflow[VolumeParams, VolumeState]:
             Step(
                 "unplug",
                 require_response(unplug),
-                NOTHING,
+                undo_unplug,
                 why="The guest writes its last data before the volume service disconnects the volume. If the volume is "
-                "being swapped, the step first waits for the end of the swap.",
+                "being swapped, the step first waits for the end of the swap. The undo gives the disk back, because a "
+                "guest that has started in the meantime lacks it.",
             ),
             Step(
                 "disconnect",
@@ -160,6 +162,19 @@ def unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
     return command(guest_device, build=_build_unplug_request, host=_get_host, seconds=seconds)(api, run)
 
 
+def undo_unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
+    """Attach the disk again after a failed detach, once a start or hard reboot that has left it out is over."""
+    database, tables = api.database(run.database)
+    with database.read() as connection:
+        starts = list(journal.read_live_params(connection, tables, run.subject, "power"))
+    if isinstance(waiting := wait_for_workflows(lambda _run: starts)(api, run), Parked):
+        return waiting
+    try:
+        return _PLUG_AGAIN(api, run)
+    except CommandFailed:  # the guest is gone, or gets the disk at its next start
+        return Done()
+
+
 def _get_device(api: ApiContext, run: VolumeRun) -> BlockDevice:
     """Return the block device to detach. A swap changes its attachment and connection_info."""
     device = run.params.device
@@ -178,6 +193,15 @@ def _build_plug_request(_api: ApiContext, run: VolumeRun, ticket: CommandId) -> 
 
 def _build_unplug_request(api: ApiContext, run: VolumeRun, ticket: CommandId) -> DeviceChange:
     return DeviceChange(ticket, disks.to_disk(_get_device(api, run)), attach=False)
+
+
+_PLUG_AGAIN = agent_commands.build_command_step(
+    guest_device,
+    lambda api, run, ticket: DeviceChange(ticket, disks.to_disk(_get_device(api, run)), attach=True),
+    _get_host,
+    agent_commands.fail,
+    seconds=600,
+)
 
 
 def _update_attachments(connection: Connection, uuid: str) -> None:

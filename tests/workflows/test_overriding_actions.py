@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from kilonova.bus.guest_commands import guest_power, guest_reboot
+from kilonova.bus.guest_commands import guest_device, guest_power, guest_reboot
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.core import ids
@@ -15,9 +15,19 @@ from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import block_devices
+from kilonova.virt.driver import GuestUnharmed
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers
-from tests.workflows.scenarios import booted, remove, request_action, run_with_kills
+from tests.workflows.scenarios import (
+    attach,
+    booted,
+    detach,
+    own_volumes,
+    remove,
+    request_action,
+    run_with_kills,
+    volume,
+)
 
 
 def vm_state(cloud: Cloud, uuid: str) -> str:
@@ -114,23 +124,24 @@ def test_work_that_was_interrupted_for_a_night_is_finished_in_the_morning(cloud:
 
 
 class LateCommands:
-    """Holds back the first power command to the agent until `deliver` is called."""
+    """Holds back the first command of one of `rows` to the agent until `deliver` is called."""
 
-    def __init__(self, cloud: Cloud) -> None:
+    def __init__(self, cloud: Cloud, rows: tuple[Any, ...] = (guest_power, guest_reboot)) -> None:
         self.held: list[Any] = []
+        self._rows = rows
         self._bus = cloud.process.bus
-        self._cast = self._bus.cast
+        self.cast = self._bus.cast
         self._bus.cast = self._hold  # type: ignore[assignment, method-assign]
 
     def _hold(self, row: Any, message: Any, **where: Any) -> None:
-        if row in (guest_power, guest_reboot) and (not self.held or message.ticket.id == self.held[0][1].ticket.id):
+        if row in self._rows and (not self.held or message.ticket.id == self.held[0][1].ticket.id):
             self.held.append((row, message, where))
             return
-        self._cast(row, message, **where)
+        self.cast(row, message, **where)
 
     def deliver(self) -> None:
         for row, message, where in self.held:
-            self._cast(row, message, **where)
+            self.cast(row, message, **where)
 
 
 def boots(cloud: Cloud, uuid: str) -> int:
@@ -151,11 +162,40 @@ def results(cloud: Cloud, uuid: str) -> dict[str, str]:
 
 def test_a_hard_reboot_leaves_out_a_volume_whose_attachment_has_not_been_created(cloud):
     (uuid,) = booted(cloud)
-    server = get_live_servers(cloud)[uuid][1]
-    volume = BlockDevice(uuid=ids.new_uuid(), source_type="volume", destination_type="volume", volume_id=ids.new_uuid())
+    device = BlockDevice(uuid=ids.new_uuid(), source_type="volume", destination_type="volume", volume_id=ids.new_uuid())
     with cloud.files["cell1"].write() as connection:  # as the request leaves it before it calls the volume service
-        block_devices.insert(connection, uuid, [volume])
+        block_devices.insert(connection, uuid, [device])
     request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     assert results(cloud, uuid)["reboot"] == "Success"
-    assert volume.volume_id not in [disk.volume_id for disk in cloud.driver.spec(server.host, uuid).disks]
+    assert device.volume_id not in volumes_of_guest(cloud, uuid)
+
+
+def volumes_of_guest(cloud, uuid):
+    return [disk.volume_id for disk in cloud.driver.spec(get_live_servers(cloud)[uuid][1].host, uuid).disks]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_hard_reboot_leaves_out_a_volume_that_is_being_detached_until_that_fails(cloud, monkeypatch, fails):
+    def refuse(*_arguments):
+        raise GuestUnharmed(reason="the guest has not released the device")
+
+    (uuid,), volume_id = booted(cloud), volume(cloud)
+    attach(cloud, uuid, volume_id)
+    cloud.run()
+    late = LateCommands(cloud, (guest_device,))
+    detach(cloud, uuid, volume_id)
+    cloud.work()
+    request_action(cloud, uuid, "reboot-hard")
+    cloud.run(until=lambda: results(cloud, uuid).get("reboot") == "Success")
+    assert late.held
+    assert volume_id not in volumes_of_guest(cloud, uuid)
+    if fails:
+        monkeypatch.setattr(cloud.driver, "detach", refuse)
+    late.deliver()
+    cloud.process.bus.cast = late.cast
+    cloud.run()
+    attached = [
+        attachment["id"] for attachment in assert_stable(cloud, kept_volumes=own_volumes(cloud))[uuid].attachments
+    ]
+    assert (volume_id in attached, volume_id in volumes_of_guest(cloud, uuid)) == (fails, fails)

@@ -14,7 +14,7 @@ from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.instance_names import format_instance_name
 from kilonova.core.pci.requests import from_json
 from kilonova.core.server import DISK_POOL, OWNER_PROJECT_NAME, OWNER_USER_NAME, BlockDevice, Server, ServerExtra
-from kilonova.db.queries import block_devices, servers
+from kilonova.db.queries import block_devices, journal, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import AnyRun, Parked
 from kilonova.workflows.steps import accelerators, disks, guest_shares, ports
@@ -103,7 +103,7 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         return None
     if (pause := guest_shares.load_for_start(api, run)) is not None:
         return pause
-    mapped = [device for device in block_devices.list_for_server(database, run.subject) if not _is_unreserved(device)]
+    mapped = _list_devices_to_connect(api, run)
     attachments = {
         device.uuid: api.volumes.show_attachment(None, device.attachment_id)  # an administrator's project has no rights
         for device in mapped
@@ -118,6 +118,16 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
     run.note(_NOTE, connections)
     return None
+
+
+def _list_devices_to_connect(api: ApiContext, run: AnyRun) -> list[BlockDevice]:
+    """Return the block devices of a starting guest. A volume that is being detached may be released already."""
+    database, tables = api.database(run.database)
+    with database.read() as connection:  # before the devices: a detach deletes its device when it ends
+        detaches = journal.read_live_params(connection, tables, run.subject, "detach_volume").values()
+    leaving = {params["device"]["uuid"] for params in detaches}
+    devices = block_devices.list_for_server(database, run.subject)
+    return [device for device in devices if device.uuid not in leaving and not _is_unreserved(device)]
 
 
 def _is_unreserved(device: BlockDevice) -> bool:
