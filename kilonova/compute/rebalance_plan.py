@@ -77,7 +77,7 @@ def plan(api: ApiContext, ctx: Context, request: RebalanceRequest) -> RebalanceP
     """Return the plan of a rebalancing. Raises AggregateNotFound, ZoneHasNoHosts and ThresholdNeedsSpread."""
     if request.threshold is not None and request.goal != "spread":
         raise ThresholdNeedsSpread
-    chosen, settings = _select_hosts(api, request), api.settings
+    chosen, settings = select_hosts(api, request), api.settings
     candidates, usable, unreachable = _Candidates(api, ctx, move_batches.KINDS[request.goal]), set[str](), []
     for cell, rows in read_each(api, lambda connection: _read_cell(api, connection)):
         if rows is None:
@@ -100,7 +100,8 @@ def plan(api: ApiContext, ctx: Context, request: RebalanceRequest) -> RebalanceP
     return RebalancePlan(request.goal, servers, planned.hosts, max_moves, planned.limited, tuple(unreachable))
 
 
-def _select_hosts(api: ApiContext, request: RebalanceRequest) -> set[str]:
+def select_hosts(api: ApiContext, request: RebalanceRequest) -> set[str]:
+    """Return the hosts to which a request is limited. Raises AggregateNotFound and ZoneHasNoHosts."""
     with api.cells.api.read() as connection:
         chosen = {host for host, _ in hosts.list_mappings(connection)}
     if request.aggregate is not None:

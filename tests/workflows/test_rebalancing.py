@@ -200,6 +200,13 @@ def test_the_schedule_is_off_by_default_and_starts_one_rebalancing_per_interval(
     assert statuses(cloud) == ["done"]
 
 
+@pytest.mark.parametrize("option", ["rebalance_aggregate", "rebalance_zone"])
+def test_a_schedule_for_hosts_that_do_not_exist_is_a_finding_without_a_repair(clouds: Clouds, option: str) -> None:
+    cloud = configured(clouds, rebalance_goal="spread", **{option: "mistyped"})
+    (finding,) = rebalancing.find(cloud.api, ReconcilerState(lambda _seconds: False))
+    assert (finding.repair, finding.routine, "mistyped" in finding.text) == (None, False, True)
+
+
 def test_of_two_requests_that_plan_at_the_same_time_one_is_refused(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:

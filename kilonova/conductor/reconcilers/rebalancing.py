@@ -9,8 +9,9 @@ from functools import partial
 from typing import cast
 
 from kilonova.compute import rebalance
+from kilonova.compute.aggregates import AggregateNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.rebalance_plan import RebalanceRequest
+from kilonova.compute.rebalance_plan import RebalanceRequest, ZoneHasNoHosts, select_hosts
 from kilonova.conductor import metrics
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
@@ -21,20 +22,29 @@ from kilonova.db.queries.move_batches import UNFINISHED
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield the task of starting a rebalancing, if the latest one has ended and began an interval ago."""
-    goal = api.settings.rebalance_goal
+    """Yield the task of starting a rebalancing, if the latest one has ended and began an interval ago.
+
+    An aggregate or zone that does not exist is a finding without a repair.
+    """
+    settings = api.settings
+    goal = settings.rebalance_goal
     if goal == "off":
         return
+    request = RebalanceRequest(cast(Goal, goal), settings.rebalance_aggregate or None, settings.rebalance_zone or None)
+    try:
+        select_hosts(api, request)
+    except (AggregateNotFound, ZoneHasNoHosts) as error:
+        yield Finding("hosts", f"The rebalancing that [rebalance] schedules cannot start: {error.text}", None, grace=0)
+        return
     latest = rebalance.find_latest(api)
-    is_due = latest is None or clock.age(latest.started_at) >= api.settings.rebalance_interval
+    is_due = latest is None or clock.age(latest.started_at) >= settings.rebalance_interval
     if is_due and (latest is None or latest.status not in UNFINISHED):
         text = f"The scheduled rebalancing with the goal {goal} is started"
-        yield Finding("due", text, partial(_start, api, cast(Goal, goal)), grace=0, routine=True)
+        yield Finding("due", text, partial(_start, api, request), grace=0, routine=True)
 
 
-def _start(api: ApiContext, goal: Goal) -> bool:
+def _start(api: ApiContext, request: RebalanceRequest) -> bool:
     settings = api.settings
-    request = RebalanceRequest(goal, settings.rebalance_aggregate or None, settings.rebalance_zone or None)
     try:
         rebalance.start(api, context.service_context(overwrite=False), request, min_age=settings.rebalance_interval)
     except (rebalance.RebalanceStatusConflict, rebalance.TakeoverUnfinished):  # the former: another conductor was first
