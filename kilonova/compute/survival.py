@@ -72,7 +72,7 @@ def check(api: ApiContext, ctx: Context, count: int) -> Survival:
             if reason := protection.find_obstacle(api, cell.database, server, shared_storage=shared_storage):
                 obstacles[server.uuid] = reason
         specs |= _build_specs(api, cell, [server for server in of_host if server.uuid not in obstacles], names)
-    protected.sort(key=lambda server: (-protection.get_protection(api.settings, server).priority, server.id))
+    protected = protection.sort_for_recovery(api.settings, protected)
     in_order = {server.uuid: specs[server.uuid] for server in protected if server.uuid in specs}
     planned = api.bus.call(plan_moves, PlanMoves(in_order), ctx=ctx)
     evacuated, without_host, not_evacuable, missing = [], [], [], dict[str, int]()

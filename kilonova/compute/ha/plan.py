@@ -23,9 +23,9 @@ WAY: Final = "evacuation"
 
 
 def list_servers(api: ApiContext, cell: Database, host: str) -> list[Server]:
-    """Return a host's servers in the order of their recovery: by priority, then the oldest first."""
+    """Return a host's servers in the order of their recovery."""
     visible = (server for server in servers.list_on_host(cell, host) if not server.hidden)
-    return sorted(visible, key=lambda server: (-protection.get_protection(api.settings, server).priority, server.id))
+    return protection.sort_for_recovery(api.settings, visible)
 
 
 def build_member(api: ApiContext, server: Server) -> Member:

@@ -50,6 +50,11 @@ def get_protection(settings: ComputeSettings, server: Server) -> Protection:
     return Protection(recovery or settings.default_recovery, DEFAULT_PRIORITY if priority is None else int(priority))
 
 
+def sort_for_recovery(settings: ComputeSettings, servers: Iterable[Server]) -> list[Server]:
+    """Return servers in the order of their recovery: by priority, then the oldest first."""
+    return sorted(servers, key=lambda server: (-get_protection(settings, server).priority, server.id))
+
+
 def find_obstacle(api: ApiContext, cell: Database, server: Server, *, shared_storage: bool) -> str | None:
     """Return why a server cannot be recovered if its host fails, apart from a lack of room; None if it can.
 
