@@ -78,6 +78,15 @@ def test_a_registry_without_a_usable_cell_is_named(state, tmp_path, statement, s
     assert_named(doctor(tmp_path, [], f"[DEFAULT]\nstate_path = {tmp_path}"), "cells", "failure", setting)
 
 
+@pytest.mark.parametrize(("mode", "result"), [(0o644, "warning"), (0o640, "success")])
+def test_a_fencing_file_that_every_user_can_read_is_a_warning(state, tmp_path, mode, result):
+    file = tmp_path / "fencing.yaml"
+    file.write_text("hosts: []")
+    file.chmod(mode)
+    check = doctor(tmp_path, [state / "kilonova.conf"], f"[ha]\nfencing_file = {file}")["fencing file"]
+    assert (check["result"], check["fix"]) == (result, f"chmod o-r {file}" if result == "warning" else None)
+
+
 def test_an_error_outside_the_checks_is_a_failure_too(tmp_path, monkeypatch):
     monkeypatch.setattr(all_checks.options, "check_files", None)
     assert "TypeError" in doctor(tmp_path, [])["doctor"]["details"]
