@@ -22,7 +22,6 @@ from tests.workflows.scenarios import (
     attach,
     booted,
     detach,
-    own_volumes,
     remove,
     request_action,
     run_with_kills,
@@ -196,6 +195,6 @@ def test_a_hard_reboot_leaves_out_a_volume_that_is_being_detached_until_that_fai
     cloud.process.bus.cast = late.cast
     cloud.run()
     attached = [
-        attachment["id"] for attachment in assert_stable(cloud, kept_volumes=own_volumes(cloud))[uuid].attachments
+        attachment["id"] for attachment in assert_stable(cloud, kept_volumes=frozenset([volume_id]))[uuid].attachments
     ]
     assert (volume_id in attached, volume_id in volumes_of_guest(cloud, uuid)) == (fails, fails)
