@@ -15,7 +15,7 @@ from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import block_device_volumes
-from kilonova.compute.servers.volume_attachments import VolumeParams
+from kilonova.compute.servers.volume_attachments import VolumeParams, list_workflows
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, journal, servers
@@ -163,10 +163,17 @@ def unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
 
 
 def undo_unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
-    """Attach the disk again after a failed detach, once a start or hard reboot that has left it out is over."""
-    database, tables = api.database(run.database)
+    """Attach the disk again after a failed detach, once a start or hard reboot that has left it out is over.
+
+    Nothing is attached if another request may be detaching the volume, or has done so.
+    """
+    (database, tables), device = api.database(run.database), run.params.device
     with database.read() as connection:
         starts = list(journal.read_live_params(connection, tables, run.subject, "power"))
+        detaches = list_workflows(api, connection, run.database, run.subject, device, "detach_volume")
+        is_mapped = any(other.uuid == device.uuid for other in block_devices.read(connection, run.subject))
+    if not (run.order.answered and is_mapped and detaches == (run.id,)):
+        return Done()
     if isinstance(waiting := wait_for_workflows(lambda _run: starts)(api, run), Parked):
         return waiting
     try:

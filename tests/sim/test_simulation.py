@@ -60,6 +60,11 @@ def test_a_resize_ends_although_its_server_is_reset_or_deleted(seed: int) -> Non
     assert "0 of 1 seeds failed" in run("--seed", seed)
 
 
+@pytest.mark.full
+def test_a_failed_detach_does_not_attach_a_volume_that_another_request_has_detached() -> None:
+    assert "0 of 1 seeds failed" in run("--seed", 154)
+
+
 @pytest.mark.integration
 def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() -> None:
     alone = run("--seed", 11, "--trace")
