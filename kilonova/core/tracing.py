@@ -94,7 +94,7 @@ def setup(conf: Any, service: str) -> None:
     try:
         from kilonova.core.tracing_sdk import create_tracer
     except ModuleNotFoundError as error:
-        reason = f"the Python package {error.name} is missing: run `pip install 'kilonova[tracing]'`"
+        reason = f"the Python package {error.name} is missing: install Kilonova with the extra `tracing`"
         raise TracingUnusable(reason=reason) from error
     try:
         _tracer = create_tracer(service)

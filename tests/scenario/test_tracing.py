@@ -108,5 +108,5 @@ def test_enabling_tracing_without_the_extra_stops_the_start(tmp_path):
     words = [sys.executable, "-c", code, "conductor", "--config-file", tmp_path / "k.conf"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=60)
     assert done.returncode == 1
-    assert "pip install 'kilonova[tracing]'" in done.stderr
+    assert "install Kilonova with the extra `tracing`" in done.stderr
     assert "Traceback" not in done.stderr
