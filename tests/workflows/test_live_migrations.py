@@ -116,6 +116,15 @@ def test_a_migration_is_aborted_when_one_of_its_hosts_is_forced_down(cloud: Clou
     assert end(cloud, moving) == ("cancelled", HOST, states.ACTIVE)
 
 
+def test_a_host_that_has_just_been_set_up_again_can_be_the_destination(cloud: Cloud) -> None:
+    (server,) = on_host(cloud, networks="none")  # the wait for a port would outlast the cache
+    force_down(cloud, OTHER)
+    assert cloud.api.agent_of(OTHER).forced_down  # which is now cached
+    services.set_forced_down(cloud.api, *services.get_by_host(cloud.api, OTHER, COMPUTE), forced_down=False)
+    migrate_live(cloud, server, OTHER)
+    assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
+
+
 def test_when_both_hosts_are_down_and_forced_down_the_server_is_in_error(cloud: Cloud, moving: str) -> None:
     cloud.stop_agent()
     for host in (HOST, OTHER):

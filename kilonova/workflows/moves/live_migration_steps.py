@@ -17,10 +17,12 @@ import msgspec
 from kilonova.bus import live_migration as live
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.live_migration import Plan, Progress, Steering
+from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import servers
+from kilonova.db.queries.hosts import HostAgent
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import CANCEL, CommandFailed, Done, Outcome, Parked, StepFunction
 from kilonova.workflows.engine.step_runner import Cancelled
@@ -216,7 +218,7 @@ def _check_for_failed_host(api: ApiContext, run: MoveRun) -> bool:
 
     If both are down, or one only briefly, the cause may be an outage of the control plane (see `late_heartbeats`).
     """
-    agents = [api.agent_of(host or "") for host in (get_source_host(run), get_destination_host(run))]
+    agents = [_find_agent(api, host or "") for host in (get_source_host(run), get_destination_host(run))]
     down = [agent for agent in agents if agent is None or not agent.up]
     if len(down) != 1:
         if _ONE_HOST_DOWN_NOTE in run.notes:
@@ -228,6 +230,12 @@ def _check_for_failed_host(api: ApiContext, run: MoveRun) -> bool:
     if epoch != run.epoch:  # the time without a conductor does not count
         run.note(_ONE_HOST_DOWN_NOTE, [run.epoch, since := run.elapsed])
     return bool(run.elapsed - since >= late_heartbeats.GRACE_S)
+
+
+def _find_agent(api: ApiContext, host: str) -> HostAgent | None:
+    """Return a host's agent. The cache may still show a host as forced down that an operator has just set up."""
+    agent: HostAgent | None = api.agent_of(host)
+    return hosts.get_agent_uncached(api, host) if agent is not None and agent.forced_down else agent
 
 
 def _build_migrate_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> live.Migrate:
