@@ -10,6 +10,7 @@ import pytest
 
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed
+from kilonova.virt.libvirt.migration import live_monitor
 from kilonova.virt.libvirt.migration.live_migration_data import is_post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import wait_long
@@ -23,7 +24,7 @@ sysctl net.ipv4.tcp_wmem='4096 16384 32768'"""
 """Post-copy ignores live_migration_bandwidth. Large buffers would take the whole memory at once."""
 RESET = """table inet cut { chain input {
     type filter hook input priority 0
-    tcp dport 49152-49215 reject with tcp reset
+    %s reject with tcp reset
 }
 }"""
 
@@ -43,18 +44,30 @@ def move(hosts: SystemHosts) -> Iterator[LiveMigrationRun]:
 
 
 @contextmanager
-def network_cut(hosts: SystemHosts) -> Iterator[None]:
-    hosts.machines[1].run(["nft", RESET])
+def network_cut(hosts: SystemHosts, *, only_for_source: bool = False) -> Iterator[None]:
+    """Reset the migration's connection on both hosts, or so that the destination does not notice."""
+    machine = hosts.machines[only_for_source]
+    packets = "tcp dport 49152-49215" if only_for_source else "tcp sport 49152-49215 tcp flags & rst == 0"
+    machine.run(["nft", RESET % packets])
     try:
         yield
     finally:
-        hosts.machines[1].run(["nft", "delete table inet cut"])
+        machine.run(["nft", "delete table inet cut"])
 
 
 def switch_to_post_copy(move: LiveMigrationRun) -> None:
     move.steer("post-copy")
     wait_long(lambda: move.look().phase == "post-copy")
     wait_long(lambda: move.pair.driver.guest("two", move.spec.uuid).power_state == states.RUNNING)
+
+
+def kill_qemu(hosts: SystemHosts, move: LiveMigrationRun, machine: int) -> None:
+    hosts.machines[machine].run(["sh", "-c", f"kill -9 $(cat /run/libvirt/qemu/kn-{move.spec.uuid}.pid)"])
+
+
+def assert_lost(move: LiveMigrationRun) -> None:
+    assert move.finish() in (states.SHUTDOWN, states.CRASHED)
+    assert move.pair.driver.start("two", move.spec).power_state == states.RUNNING
 
 
 def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHosts, move: LiveMigrationRun) -> None:
@@ -77,6 +90,24 @@ def test_a_guest_that_is_lost_in_post_copy_starts_again_on_the_destination(
     hosts: SystemHosts, move: LiveMigrationRun, victim: int
 ) -> None:
     switch_to_post_copy(move)
-    hosts.machines[victim].run(["sh", "-c", f"kill -9 $(cat /run/libvirt/qemu/kn-{move.spec.uuid}.pid)"])
-    assert move.finish() in (states.SHUTDOWN, states.CRASHED)
-    assert move.pair.driver.start("two", move.spec).power_state == states.RUNNING
+    kill_qemu(hosts, move, victim)
+    assert_lost(move)
+
+
+def test_the_death_of_the_source_ends_a_post_copy_although_the_destination_does_not_notice(hosts, move):
+    switch_to_post_copy(move)
+    with network_cut(hosts, only_for_source=True):
+        kill_qemu(hosts, move, 0)
+        assert_lost(move)
+
+
+def test_a_guest_is_not_given_up_while_its_destination_has_not_noticed_the_failure(hosts, move, monkeypatch):
+    monkeypatch.setattr(live_monitor, "_RECOVERY_TIMEOUT", -1)
+    switch_to_post_copy(move)
+    with network_cut(hosts, only_for_source=True):
+        wait_long(lambda: is_post_copy_interrupted(move.pair.domain("one", move.spec)))
+        try:
+            assert move.look().phase == "post-copy"
+        finally:
+            kill_qemu(hosts, move, 1)
+    assert_lost(move)

@@ -45,6 +45,8 @@ LOG = logging.getLogger(__name__)
 _RECOVERY_TIMEOUT: Final = 300.0
 """Seconds to wait for an unreachable destination when the outcome is unknown, or post-copy is interrupted."""
 
+_ARRIVED: Final = ("receiving", "arrived")
+
 _calls: dict[tuple[Hypervisor, str], Future[None]] = {}
 """The libvirt migration calls that this process has started, by host and migration id."""
 
@@ -130,6 +132,8 @@ class _MigrationPoll:
             self._update_state(phase="post-copy")
         if is_post_copy_interrupted(self.domain):
             return self._repair_post_copy(calling=calling)
+        if self.note.phase == "post-copy" and not self.domain.isActive():
+            return self._complete()  # libvirt's call may wait for the destination, until `land` forces its guest off
         if (job := _get_job_stats(self.domain)) or calling:
             return self._advance(job)
         if self.domain.state() == [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_MIGRATED]:
@@ -151,9 +155,16 @@ class _MigrationPoll:
         )
 
     def _repair_post_copy(self, *, calling: bool) -> Progress:
-        """Try to resume an interrupted post-copy, for up to `_RECOVERY_TIMEOUT` seconds."""
+        """Try to resume an interrupted post-copy, for up to `_RECOVERY_TIMEOUT` seconds.
+
+        They count from when the destination notices the failure, which is when its guest needs a missing page. Until
+        then the guest runs, and libvirt can neither resume the migration nor unlock the source's domain.
+        """
         resume = getattr(libvirt, "VIR_MIGRATE_POSTCOPY_RESUME", 0)  # since libvirt 8.5
-        if self._query_destination() == "absent" or self._has_timed_out():
+        at_destination = self._query_destination()
+        if at_destination == "receiving":
+            self._update_state(trouble_since=None)
+        elif at_destination == "absent" or self._has_timed_out():
             return self._complete()
         if resume and not calling:
             _calls[self.host, self.plan.migration] = live_thread.start(self.host, self.domain, self.to, resume)
@@ -161,7 +172,7 @@ class _MigrationPoll:
 
     def _resolve_outcome(self, error: BaseException | None) -> Progress:
         """Determine which host has the guest after libvirt's job ended without reporting success."""
-        if self.note.phase == "post-copy" or (at_destination := self._query_destination()) == "arrived":
+        if self.note.phase == "post-copy" or (at_destination := self._query_destination()) in _ARRIVED:
             return self._complete()
         state, _reason = self.domain.state()
         rolled_back = state == libvirt.VIR_DOMAIN_RUNNING or (
@@ -194,12 +205,13 @@ class _MigrationPoll:
         memory, disks = self.plan.memory, sum(self.plan.disks)
         return Progress("left", Amounts(memory, memory, 0, disks, disks, 0), self._seconds, {"ran": self.note.ran})
 
-    def _query_destination(self) -> Literal["arrived", "absent", "unknown"]:
+    def _query_destination(self) -> Literal["receiving", "arrived", "absent", "unknown"]:
         with closing(Connection(self.to.uri)) as peer, suppress(HypervisorUnreachable, libvirt.libvirtError):
             with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN):
                 remote_domain = peer.get().lookupByUUIDString(self.domain.UUIDString())
                 if has_arrived(remote_domain):
-                    return "arrived"
+                    is_receiving = is_in_post_copy(remote_domain) and not is_post_copy_interrupted(remote_domain)
+                    return "receiving" if is_receiving else "arrived"
                 if remote_domain.isActive():
                     return "unknown"
             return "absent"
