@@ -56,6 +56,14 @@ def build_authenticate_header(uri: str) -> tuple[str, str]:
     return "WWW-Authenticate", f'Keystone uri="{uri}"'
 
 
+PLAIN_ERROR: dict[str, Any] = {
+    "type": "object",
+    "required": ["message", "code", "title"],
+    "additionalProperties": {"type": "string"},
+}
+"""The JSON schema of the JSON bodies of `format_plain_error`."""
+
+
 def format_plain_error(status: int, text: str, environ: dict[str, Any]) -> ErrorResponse:
     """Return an error response that belongs to no operation, as text, HTML or JSON according to Accept."""
     title = REASONS[status]

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from kilonova.http import string_formats
-from kilonova.http.error_format import REASONS
+from kilonova.http.error_format import PLAIN_ERROR, REASONS
 from kilonova.http.fields import Param, Schema
 from kilonova.http.operation import IMPLICIT_STATUSES, AnyOp
 from kilonova.http.versions import ALWAYS, Version, Versions, at, format_version
@@ -174,9 +174,17 @@ def _build_responses(ops: list[AnyOp], version: Version) -> Document:
         if status < 400:
             responses.setdefault(str(status), {"description": _describe_status(status, actions, ops)})
             continue
-        content = {"application/json": {"schema": {"$ref": "#/components/schemas/fault"}}}
+        content = _build_error_content(status)
         responses.setdefault(str(status), {"description": _describe_status(status, actions, ops), "content": content})
     return responses
+
+
+def _build_error_content(status: int) -> Document:
+    fault = {"$ref": "#/components/schemas/fault"}
+    if status != 413:
+        return {"application/json": {"schema": fault}}
+    text = {"schema": {"type": "string"}}  # the size of a body is checked before the request reaches an operation
+    return {"application/json": {"schema": {"anyOf": [fault, PLAIN_ERROR]}}, "text/html": text, "text/plain": text}
 
 
 def _build_content(status: int, ops: list[AnyOp], version: Version) -> Document:

@@ -14,6 +14,7 @@ from kilonova.api.compute.app import build_openapi_document, make_app
 from kilonova.api.compute.flavors import FLAVOR
 from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
+from kilonova.http.error_format import format_plain_error
 from kilonova.http.openapi import build_document, convert_schema
 from kilonova.http.operation import AnyOp, Op
 from kilonova.http.validate import Validator
@@ -121,6 +122,15 @@ def test_a_response_without_a_body_has_no_content() -> None:
 
 
 VALUES: tuple[Any, ...] = (None, True, "", [], {}, 1.5, {"x": None})
+
+
+@pytest.mark.parametrize("accept", ["application/json", "*/*", ""])
+def test_each_format_of_the_response_to_a_body_that_is_too_large_is_described(accept: str) -> None:
+    _, headers, body = format_plain_error(413, "Too large.", {"HTTP_ACCEPT": accept})
+    media_type = dict(headers)["Content-Type"].partition(";")[0]
+    schema = DOCUMENT["paths"]["/servers"]["post"]["responses"]["413"]["content"][media_type]["schema"]
+    value = json.loads(body) if media_type == "application/json" else body.decode()
+    jsonschema.validate(value, schema | {"components": DOCUMENT["components"]})
 
 
 def test_custom_formats_are_described_in_words() -> None:
