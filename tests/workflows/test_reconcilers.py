@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -13,8 +14,10 @@ from kilonova.cells.cell_databases import API
 from kilonova.compute.servers.network_info import refresh
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
+from kilonova.conductor.reconcilers import guests as guest_checks
 from kilonova.conductor.reconcilers import stuck_boots, stuck_servers
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import ids
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import build_requests, journal, servers
@@ -114,6 +117,17 @@ def test_a_guest_on_another_host_than_its_servers_is_reported_if_it_is_the_only_
     wait(cloud, LIST_EACH_S)
     assert cloud.rounds.run("guests") == 0
     assert len(pending(cloud, "guests")) == len(guests(cloud)) == 1
+
+
+def test_an_agent_that_serves_two_cells_is_checked_for_each(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    (uuid,) = booted(cloud)
+    (cell,) = (cell for cell in cloud.api.cells if cell.name == "cell1")
+    state = ReconcilerState(lambda _seconds: False)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(cloud.api.cells), "__iter__", lambda _cells: iter([replace(cell, uuid="another")]))
+        assert list(guest_checks.find(cloud.api, state)) == []
+    cloud.driver.remove(get_live_servers(cloud)[uuid][1].host, uuid, ())
+    assert [uuid in finding.text for finding in guest_checks.find(cloud.api, state)] == [True]
 
 
 def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cloud: Cloud) -> None:

@@ -59,9 +59,10 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
             agents = reconciliation.list_agents(connection)
         for agent in agents:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
-            if up and not _is_check_due(api, state, agent):
+            key = f"{cell.uuid} {agent.id}"  # the agent of a twin serves all cells
+            if up and not _is_check_due(api, agent, *state.facts.get(key, (None, 0.0))):
                 continue
-            checked_epoch, _ = state.facts.pop(agent.id, (None, 0.0))
+            checked_epoch, _ = state.facts.pop(key, (None, 0.0))
             if not up:
                 continue
             try:
@@ -72,11 +73,10 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
                 continue
             yield from findings
             if not findings:
-                state.facts[agent.id] = (agent.epoch, clock.monotonic())
+                state.facts[key] = (agent.epoch, clock.monotonic())
 
 
-def _is_check_due(api: ApiContext, state: ReconcilerState, agent: Agent) -> bool:
-    epoch, checked_at = state.facts.get(agent.id, (None, 0.0))
+def _is_check_due(api: ApiContext, agent: Agent, epoch: int | None, checked_at: float) -> bool:
     interval = api.settings.sync_power_state_interval
     return bool(epoch != agent.epoch or (interval >= 0 and clock.monotonic() - checked_at >= interval))
 
