@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from kilonova.core import clock
 from kilonova.http.server.settings import ServerSettings
 from kilonova.virt.driver import Devices
 from tests.http.compute.interfaces import attach, listed
@@ -81,6 +82,13 @@ def test_no_volume_is_reserved_for_a_host_that_is_down(running: RunningCloud, se
     assert running.demo.at("2.100").refused(500, "POST", path, body).endswith("is down.")
     assert running.demo.get(f"/volumes/{wanted}", service=VOLUME)["volume"]["status"] == "available"
     running.demo.at("2.101").ok("POST", path, body, status=202)
+
+
+def test_a_silent_host_is_down_at_once_also_after_an_outage_of_the_database(running, server, monkeypatch) -> None:
+    monkeypatch.setattr(clock, "heartbeat_age", lambda heartbeat: max(0.0, clock.age(heartbeat) - 600))
+    path, admin = f"/servers/{server['id']}", running.admin.at("2.16")
+    add_fault(running, "agent-silent", host=admin.get(path)["server"]["OS-EXT-SRV-ATTR:host"])
+    assert admin.get(path)["server"]["host_status"] == "UNKNOWN"
 
 
 @pytest.mark.full

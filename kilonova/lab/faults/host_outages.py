@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection, Sequence
+from datetime import datetime
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -62,7 +63,7 @@ class HostOutages:
         if hosts == self._queues.keys():
             return
         self._agent.set_silent(hosts)
-        long_ago = clock.after(-2 * self._api.settings.service_down_time)
+        long_ago = _find_old_heartbeat(2 * self._api.settings.service_down_time)
         for host in sorted(hosts ^ self._queues.keys()):
             agent = _OFFLINE_AGENT.format(host=host)
             if host not in self._served:
@@ -86,3 +87,9 @@ class HostOutages:
                 self._queues[request.ticket.host][request.ticket.id] = deliver
                 return
         deliver()
+
+
+def _find_old_heartbeat(age: float) -> datetime:
+    """Return a time that is about `age` seconds ago or more, not counting recent suspensions and database outages."""
+    candidates = (clock.after(-age * 2**doublings) for doublings in range(16))
+    return next((time for time in candidates if clock.heartbeat_age(time) >= age - 1), clock.after(-age))
