@@ -5,6 +5,7 @@ import json
 import pytest
 
 from kilonova.clients.fencing import FencingFailed
+from kilonova.compute.ha import recoveries
 from kilonova.lab.faults import fencing
 from tests.scenario import scheduler_commands, sent_notifications
 from tests.scenario.lab_helpers import add_fault, clear_faults
@@ -179,3 +180,20 @@ def test_a_recovery_needs_an_operator_also_while_a_failed_device_is_tried_again(
     add_fault(here, "host-unreachable", host=ONE)
     wait_for_recovery(here, ONE, "done")
     assert (statuses, show(here, server)[1] != ONE) == (["fencing", "unfenced", "unfenced"], True)
+
+
+@pytest.mark.full
+def test_a_response_to_the_check_counts_also_if_the_recovery_is_cancelled_meanwhile(here, command, monkeypatch):
+    def check(_fencing, host, _address):
+        here.admin.ok("PUT", f"/hosts/{host}/recovery", {"recovery": {"order": "cancel"}}, service=SERVICE)
+        return "libvirt responds."
+
+    monkeypatch.setattr(fencing.LabFencing, "check", check)
+    server = on(here, ONE, metadata=REBUILD)
+    command("ha", "enable", ONE)
+    add_fault(here, "agent-silent", host=ONE)
+    wait_for_recovery(here, ONE, "cancelled")
+    wait_until(lambda: recoveries.get_latest(here.cloud.app.main.current.api, ONE).recovery.responds)
+    assert "responded to the last check" in command("ha", "confirm-off", ONE)[1]
+    assert wait_for_recovery(here, ONE, "cancelled")["events"][-1]["user_id"]
+    assert show(here, server) == ("ACTIVE", ONE)

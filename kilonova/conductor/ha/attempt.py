@@ -171,15 +171,16 @@ class Attempt:
             transitions.start_evacuation(connection, self.api, ctx, self.cell, recovery, reason)
 
     def _release(self, verdict: Sequence[str]) -> None:
+        """Store the check's result, also if an operator has cancelled meanwhile: `confirm-off` relies on it."""
         try:
-            with self._lock() as (connection, recovery):
+            with self._lock((*PENDING, "cancelled")) as (connection, recovery):
                 checked = {} if self.responds is None else {"responds": self.responds}
                 recovery = host_recoveries.update(
                     connection, recovery, owner=None, attempted_at=clock.utcnow(), **checked
                 )
                 if not verdict and recovery.status == "fencing":
                     verdict = ("held", "The fencing was interrupted, and the host is checked again.")
-                if verdict:
+                if verdict and recovery.status != "cancelled":
                     transitions.set_status(connection, self.api, recovery, verdict[0], verdict[1])
         except _Stop:
             return
