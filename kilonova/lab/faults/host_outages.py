@@ -90,6 +90,6 @@ class HostOutages:
 
 
 def _find_old_heartbeat(age: float) -> datetime:
-    """Return a time that is about `age` seconds ago or more, not counting recent suspensions and database outages."""
+    """Return the time of a heartbeat that is at least `age` seconds old, excluding suspensions and outages."""
     candidates = (clock.after(-age * 2**doublings) for doublings in range(16))
     return next((time for time in candidates if clock.heartbeat_age(time) >= age - 1), clock.after(-age))

@@ -157,8 +157,8 @@ class _MigrationPoll:
     def _repair_post_copy(self, *, calling: bool) -> Progress:
         """Try to resume an interrupted post-copy, for up to `_RECOVERY_TIMEOUT` seconds.
 
-        They count from when the destination notices the failure, which is when its guest needs a missing page. Until
-        then the guest runs, and libvirt can neither resume the migration nor unlock the source's domain.
+        The timeout starts when the destination notices the failure, which is when its guest needs a missing page.
+        Until then the guest runs, and libvirt can neither resume the migration nor unlock the source's domain.
         """
         resume = getattr(libvirt, "VIR_MIGRATE_POSTCOPY_RESUME", 0)  # since libvirt 8.5
         at_destination = self._query_destination()
