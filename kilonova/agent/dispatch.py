@@ -5,7 +5,8 @@ commands then wait for the urgent one. A duplicate command runs once, but its re
 After a transient error (`errors.TryAgain`), a command is retried instead of reported.
 
 Each command carries its workflow's epoch, a counter that rises when another conductor takes the workflow over. A
-command with an outdated epoch is dropped silently, because a result would confuse the new owner.
+command with an outdated epoch is dropped silently, because a result would confuse the new owner. So is a command that
+its own rollback has overtaken.
 
 A command fails if a later workflow has cancelled the command's workflow. This module knows no command by name.
 """
@@ -143,7 +144,7 @@ class Dispatcher:
             self._refuse_overridden(job)
             return
         if not admitted:
-            LOG.warning("Command %s for server %s has the stale epoch %s", ticket.id, ticket.server, ticket.epoch)
+            LOG.warning("Command %s for server %s (epoch %s) is outdated", ticket.id, ticket.server, ticket.epoch)
             return
         with self._lock:
             repeated = ticket.id in self._in_flight

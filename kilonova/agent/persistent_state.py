@@ -10,7 +10,7 @@ import sqlite3
 from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -88,22 +88,32 @@ class AgentState:
 
         A command is rejected if its epoch is lower than the highest seen for its workflow. A higher epoch is stored.
         The workflows in `ticket.overrides` are then recorded as cancelled, so their commands are rejected from now on.
+
+        A command is also rejected if the rollback of its attempt has arrived first, because nothing would undo it. A
+        later epoch may send it again: the database may have been restored.
         """
         with self._file.connection() as db:
-            newest = _get_newest_epoch(db, ticket)
-        if ticket.epoch > newest:
-            over = [(ticket.server, workflow, _OVERRIDDEN_EPOCH) for workflow in ticket.overrides]
+            epochs = _read_epochs(db, ticket)
+        if epochs.rejects(ticket):
+            return False
+        rows = []
+        if ticket.epoch > epochs.newest:
+            rows += [(ticket.server, workflow, _OVERRIDDEN_EPOCH) for workflow in ticket.overrides]
+            rows.append((ticket.server, ticket.workflow, ticket.epoch))
+        if ticket.undoing and ticket.epoch > epochs.rollback:
+            rows.append((ticket.server, _get_rollback_key(ticket), ticket.epoch))
+        if rows:
             with self._file.transaction() as db:
-                db.executemany(_FENCE, [*over, (ticket.server, ticket.workflow, ticket.epoch)])
-        return ticket.epoch >= newest
+                db.executemany(_FENCE, rows)
+        return True
 
     def is_stale(self, ticket: CommandId) -> bool:
-        """Return whether the workflow that sent a command has a newer owner (a higher epoch) by now.
+        """Return whether the workflow that sent a command has a newer owner by now, or is rolling the command back.
 
         ticket: the command's id.
         """
         with self._file.connection() as db:
-            return ticket.epoch < _get_newest_epoch(db, ticket)
+            return _read_epochs(db, ticket).rejects(ticket)
 
     def is_overridden(self, ticket: CommandId) -> bool:
         """Return whether a later workflow has cancelled the workflow that sent a command, so it must not run.
@@ -111,7 +121,7 @@ class AgentState:
         ticket: the command's id.
         """
         with self._file.connection() as db:
-            return _get_newest_epoch(db, ticket) == _OVERRIDDEN_EPOCH
+            return _read_epochs(db, ticket).newest == _OVERRIDDEN_EPOCH
 
     def get_last_workflows(self, servers: Collection[str]) -> dict[str, int]:
         """Return, by server, the sequence number of the last workflow that sent this agent a command for it.
@@ -166,11 +176,26 @@ class AgentState:
         self._file.close()
 
 
-def _get_newest_epoch(db: sqlite3.Connection, ticket: CommandId) -> int:
+class _Epochs(NamedTuple):
+    """The highest epoch seen of a command's workflow, and of the rollback of its attempt; -1 for none."""
+
+    newest: int
+    rollback: int
+
+    def rejects(self, ticket: CommandId) -> bool:
+        return ticket.epoch < self.newest or (not ticket.undoing and ticket.epoch <= self.rollback)
+
+
+def _get_rollback_key(ticket: CommandId) -> str:
+    return f"{ticket.workflow}/{ticket.attempt}"
+
+
+def _read_epochs(db: sqlite3.Connection, ticket: CommandId) -> _Epochs:
     # epochs belong to workflows: a server's next workflow begins low again, so both are the key
-    sql = "SELECT epoch FROM fences WHERE server = ? AND workflow = ?"
-    row = db.execute(sql, (ticket.server, ticket.workflow)).fetchone()
-    return -1 if row is None else int(row[0])
+    keys = ticket.workflow, _get_rollback_key(ticket)
+    sql = "SELECT workflow, epoch FROM fences WHERE server = ? AND workflow IN (?, ?)"
+    found = dict(db.execute(sql, (ticket.server, *keys)).fetchall())
+    return _Epochs(*(found.get(key, -1) for key in keys))
 
 
 def load_agent_id(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:

@@ -23,6 +23,7 @@ class CommandId(msgspec.Struct, frozen=True):
         commands.
     user_token: the requester's token, if the agent may have to read keys as that user. The agent removes it on arrival.
     conductor: the id of the conductor that runs the workflow, and so needs the report; empty for any conductor.
+    undoing: the attempt is being rolled back; the agent runs no more of the commands that were sent before that.
     """
 
     database: str
@@ -35,6 +36,7 @@ class CommandId(msgspec.Struct, frozen=True):
     overrides: tuple[str, ...] = ()
     user_token: str | None = None
     conductor: str = ""
+    undoing: bool = False
 
     def __repr__(self) -> str:
         return f"CommandId({self.id!r}, epoch={self.epoch}, server={self.server!r}, host={self.host!r})"

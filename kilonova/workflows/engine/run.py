@@ -231,7 +231,8 @@ class ActiveRun:
         step = self.step + (".undo" if self.undoing else "") + (f".{self.tries}" if self.tries else "")
         overrides = self.order.overrides or ()
         identity = self.database, self.id, step, self.attempt, self.epoch
-        return CommandId(*identity, self.subject, host, overrides, conductor=self._callbacks.conductor)
+        conductor = self._callbacks.conductor
+        return CommandId(*identity, self.subject, host, overrides, conductor=conductor, undoing=self.undoing)
 
     def wake_here(self, database: str, workflow: str) -> bool:
         return self._callbacks.wake_here(database, workflow)

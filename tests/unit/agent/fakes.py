@@ -115,8 +115,9 @@ def ticket(
     epoch: int = 1,
     host: str = "sim-0001",
     overrides: tuple[str, ...] = (),
+    undoing: bool = False,
 ) -> CommandId:
-    return CommandId("cell", workflow, step, attempt, epoch, server, host, overrides)
+    return CommandId("cell", workflow, step, attempt, epoch, server, host, overrides, undoing=undoing)
 
 
 def spawn(server: str | None = None, **changes: Any) -> Spawn:

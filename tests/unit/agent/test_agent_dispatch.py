@@ -113,6 +113,14 @@ def test_an_older_epoch_does_nothing_and_is_not_reported_also_after_a_restart(de
     assert len(desk.driver.guests("sim-0001")) == 1
 
 
+def test_a_command_that_arrives_after_its_rollback_does_nothing_also_after_a_restart(desk):
+    desk.send(guest_commands.guest_destroy, Destroy(ticket(step="spawn.undo", undoing=True)))
+    desk.restart()
+    desk.send(guest_commands.guest_spawn, spawn("s1"))
+    assert [(report.ticket.step, report.ok) for report in desk.reports] == [("spawn.undo", True)]
+    assert not desk.driver.guests("sim-0001")
+
+
 def test_a_failure_is_reported_with_its_code_and_whether_another_host_is_worth_trying(
     bus: LocalBus, directory: Path
 ) -> None:

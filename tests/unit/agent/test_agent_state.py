@@ -46,6 +46,20 @@ def test_a_command_id_is_stale_once_a_newer_one_was_admitted(directory: Path) ->
     assert state.is_stale(ticket(epoch=1))
 
 
+def test_a_rollback_ends_the_earlier_commands_of_its_attempt_and_epoch_only(directory):
+    state = AgentState(directory)
+    assert state.admit(ticket())
+    assert state.admit(ticket(step="spawn.undo", undoing=True))
+    assert state.is_stale(ticket())
+    assert not state.admit(ticket(step="power"))
+    assert not state.is_overridden(ticket())
+    assert state.admit(ticket(undoing=True))  # as the rollback of a live migration asks for its result
+    assert state.admit(ticket(attempt=2))
+    assert state.admit(ticket(workflow="w2"))
+    assert state.admit(ticket(epoch=2))
+    assert not state.admit(ticket(step="spawn.undo", undoing=True))
+
+
 def test_results_outlive_the_process_and_are_bounded(directory: Path) -> None:
     state = AgentState(directory)
     for number in range(10):
