@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 import sqlalchemy as sa
@@ -131,6 +131,8 @@ def get_consumer(connection: Connection, uuid: str) -> Consumer | None:
     ) in connection.execute(_OF_CONSUMER, {"u": uuid}):
         if consumer is None:
             consumer = Consumer(uuid, project, user, generation, type_ or UNKNOWN_TYPE, updated_at)
+        elif updated_at > consumer.updated_at:  # imported rows of one claim may differ
+            consumer = replace(consumer, updated_at=updated_at)
         allocation = by_provider.setdefault(provider, ProviderAllocation(provider, provider_generation, {}))
         allocation.resources[class_name] = used
     if consumer is not None:
@@ -144,6 +146,8 @@ def list_for_provider(connection: Connection, provider_id: int) -> list[Consumer
     for uuid, generation, updated_at, class_name, used in connection.execute(_OF_PROVIDER, {"p": provider_id}):
         allocation = by_consumer.setdefault(uuid, ConsumerAllocation(uuid, generation, updated_at, {}))
         allocation.resources[class_name] = used
+        if updated_at > allocation.updated_at:
+            by_consumer[uuid] = replace(allocation, updated_at=updated_at)
     return list(by_consumer.values())
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import threading
 from collections.abc import Callable
+from datetime import datetime
 
 import pytest
 import sqlalchemy as sa
@@ -21,7 +22,7 @@ from kilonova.placement.errors import (
 from kilonova.placement.store import allocation_queries, claims
 from kilonova.placement.store.claims import Claim
 from kilonova.placement.store.inventories import Inventory
-from kilonova.placement.store.schema import consumers, resource_providers
+from kilonova.placement.store.schema import allocations, consumers, resource_providers
 from tests.unit.placement.store.conftest import Store
 
 WRITERS = 8
@@ -266,3 +267,17 @@ def _lose() -> None:
     from kilonova.placement.store.transactions import TransactionRace
 
     raise TransactionRace
+
+
+@pytest.mark.parametrize("amount", [1, 20, 300])
+def test_a_consumer_was_modified_when_its_latest_allocation_was(store, amount):
+    host = store.provider("host", VCPU=10, DISK_GB=100, MEMORY_MB=1000)
+    uuid, latest = ids.new_uuid(), datetime(2100, 1, 1)
+    store.claim(uuid, {host: {"VCPU": 1, "DISK_GB": 20, "MEMORY_MB": 300}})
+    with store.database.write() as connection:
+        connection.execute(sa.update(allocations).where(allocations.c.used == amount).values(updated_at=latest))
+        (provider,) = connection.execute(sa.select(resource_providers.c.id))
+        (held,) = allocation_queries.list_for_provider(connection, provider.id)
+        consumer = allocation_queries.get_consumer(connection, uuid)
+    assert (consumer.updated_at, len(consumer.allocations[0].resources)) == (latest, 3)
+    assert (held.updated_at, len(held.resources)) == (latest, 3)
