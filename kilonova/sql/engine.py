@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import sys
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
@@ -33,6 +34,10 @@ LOG = logging.getLogger(__name__)
 JSON_CODEC: Final[dict[str, Any]] = {"json_serializer": json.dump_str, "json_deserializer": json.loads}
 
 _MAX_SQLITE_SPARE: Final = 4  # connections
+
+
+class _Writing(threading.local):
+    connection: Connection | None = None
 
 
 class Database:
@@ -60,6 +65,7 @@ class Database:
         self.url: URL = parse(url)
         self.dialect: str = self.url.get_backend_name()
         self._lock = WriteLock() if self.dialect == "sqlite" else None
+        self._writing = _Writing()
         self.observer: Observer | None = None
         self.on_announced: Callable[[Sequence[str]], None] | None = None
         """Called after a commit, on the same thread, with the ids passed to `Connection.announce`."""
@@ -80,7 +86,14 @@ class Database:
 
     @contextmanager
     def read(self) -> Iterator[Connection]:
-        """Yield a connection in autocommit mode: each statement sees the data committed when it starts."""
+        """Yield a connection in autocommit mode: each statement sees the data committed when it starts.
+
+        Inside this thread's `write` it is that transaction's connection. Transactions that each wait for a second
+        connection would deadlock once they have taken all of a pooler's, such as PgBouncer's.
+        """
+        if self._writing.connection is not None:
+            yield self._writing.connection
+            return
         pooled = self._for_reads.take()
         try:
             yield Connection(pooled, self._reader.dialect, self.observer)
@@ -123,6 +136,7 @@ class Database:
         pooled = self._for_writes.take()
         connection = Connection(pooled, self._writer.dialect, self.observer)
         connection.on_change = self.on_change
+        outer, self._writing.connection = self._writing.connection, connection
         try:
             if lock is not None:  # the other drivers begin transactions implicitly
                 lock.begin(connection.driver)
@@ -133,6 +147,7 @@ class Database:
             connection.rollback()
             raise
         finally:
+            self._writing.connection = outer
             self._for_writes.put(pooled)
 
     @property
