@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 from collections.abc import Generator, Iterator
 from typing import Any
 
@@ -39,6 +40,8 @@ pytest.register_assert_rewrite(
 )
 pytest.register_assert_rewrite("tests.contract.clients.cases")
 
+_WITH_CLOUDS = ("tests/scenario/", "tests/differential/", "tests/http/bad_input/", "tests/upgrade/test_rolling_upgrade")
+
 
 class _Scheduling(LoadScopeScheduling):
     """Gives the tests of a file to one worker, so that they meet their module's cloud in the same order in every run.
@@ -48,8 +51,8 @@ class _Scheduling(LoadScopeScheduling):
     """
 
     def _split_scope(self, nodeid: str) -> str:
-        story = nodeid.startswith("tests/scenario/") and ("[postgresql" in nodeid or "[mariadb" in nodeid)
-        if story or nodeid.startswith("tests/deploy/"):
+        on_server = nodeid.startswith(_WITH_CLOUDS) and re.search(r"[\[-](postgresql|mariadb)", nodeid)
+        if on_server or nodeid.startswith("tests/deploy/"):
             return "servers"
         file = nodeid.partition("::")[0]
         return nodeid if file in ("tests/workflows/test_every_workflow.py", "tests/takeover/test_releases.py") else file
