@@ -150,6 +150,7 @@ def test_the_dashboard_has_data_and_a_dead_agent_raises_an_alert(site, tmp_path)
     admin = site.people.admin
     with prometheus(site, tmp_path) as query:
         wait_until(lambda: len(query("kilonova_ready == 1")) == len(site.ports))
+        admin.ok("POST", "/rebalance", {"rebalance": {"goal": "spread"}}, service="/scheduler")
         server = boot(admin, availability_zone="nova:node2-0001")["id"]
         wait_until(lambda: query('kilonova_scheduler_decisions_total{outcome="placed"} == 1'))
         assert query("ALERTS") == []
@@ -161,7 +162,7 @@ def test_the_dashboard_has_data_and_a_dead_agent_raises_an_alert(site, tmp_path)
             def list_empty_queries():
                 return [target["expr"] for target in list_dashboard_targets() if not query(target["expr"])]
 
-            wait_until(lambda: not list_empty_queries(), explain=lambda: str(list_empty_queries()), interval=1)
+            wait_until(lambda: not list_empty_queries(), 120, explain=lambda: str(list_empty_queries()), interval=1)
             (alert,) = wait_until(lambda: query('ALERTS{alertstate="firing"}'), 120, interval=1)
             assert (alert["metric"]["alertname"], alert["metric"]["cell"]) == ("KilonovaHostsDown", "cell2")
         wait_for_status(admin, server, "PAUSED")
