@@ -88,10 +88,9 @@ class Database:
     def read(self) -> Iterator[Connection]:
         """Yield a connection in autocommit mode: each statement sees the data committed when it starts.
 
-        Inside this thread's `write` it is that transaction's connection. Transactions that each wait for a second
-        connection would deadlock once they have taken all of a pooler's, such as PgBouncer's.
+        Inside a write transaction, see `open_transaction.share_with_reads`.
         """
-        if self._writing.connection is not None:
+        if open_transaction.current.is_shared and self._writing.connection is not None:
             yield self._writing.connection
             return
         pooled = self._for_reads.take()

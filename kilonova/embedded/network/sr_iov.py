@@ -9,6 +9,7 @@ import sqlalchemy as sa
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network.tables import NETWORKS
 from kilonova.sql.engine import Database
+from kilonova.sql.open_transaction import share_with_reads
 
 _VIF_TYPES: Final = {"direct": "hw_veb", "macvtap": "hw_veb", "direct-physical": "hostdev_physical"}
 _SEGMENT = sa.select(NETWORKS.c.segmentation_id).where(
@@ -26,7 +27,7 @@ def get_vif(database: Database, port: Row) -> Row | None:
         return None
     if vnic_type == "direct" and "switchdev" in str(profile.get("capabilities")):
         return None
-    with database.read() as c:
+    with share_with_reads(), database.read() as c:
         segment = c.execute(_SEGMENT, {"id": port["network_id"]}).first()
     if segment is None:
         return None

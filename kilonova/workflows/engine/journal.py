@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries import journal_statements
 from kilonova.sql.connection import Connection
+from kilonova.sql.open_transaction import share_with_reads
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import ActiveRun, Entry, now_ms
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
@@ -81,7 +82,7 @@ def claim(
     Returns None if the workflow has ended, may not start yet or has a live owner, or if `new_run` returns None. After
     an error the owner is unchanged.
     """
-    with journal.database.write() as connection:
+    with journal.database.write() as connection, share_with_reads():
         row = journal.claim(connection, entry.id)
         run = None if row is None else new_run(row)
         if row is None or run is None:

@@ -1,4 +1,4 @@
-"""A read inside a write transaction needs no second connection."""
+"""A read inside a write transaction can do without a second connection."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -6,6 +6,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.sql.engine import Database
+from kilonova.sql.open_transaction import share_with_reads
 
 
 @pytest.fixture
@@ -26,8 +27,10 @@ def count(database):
 def test_only_the_thread_of_the_transaction_shares_its_connection(database):
     with database.write() as connection, ThreadPoolExecutor(1) as pool:
         connection.execute(sa.text("INSERT INTO numbers VALUES (1)"))
-        assert count(database) == (1, 1)
-        assert pool.submit(count, database).result() == (0, 2)
+        with share_with_reads():
+            assert count(database) == (1, 1)
+            assert pool.submit(count, database).result() == (0, 2)
+        assert count(database) == (0, 2)
 
 
 def test_reads_take_a_connection_again_after_a_rollback(database):
@@ -37,6 +40,7 @@ def test_reads_take_a_connection_again_after_a_rollback(database):
             count(database)
             raise ValueError("no")
 
-    with pytest.raises(ValueError, match="no"):
+    with pytest.raises(ValueError, match="no"), share_with_reads():
         fail()
-    assert (database.in_use, count(database)) == (0, (0, 1))
+    with share_with_reads():
+        assert (database.in_use, count(database)) == (0, (0, 1))
