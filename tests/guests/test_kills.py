@@ -16,6 +16,7 @@ from contextlib import suppress
 
 import pytest
 
+from kilonova.clients.rest import TransportError
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector, invariants
@@ -110,13 +111,19 @@ def create(cloud: GuestCloud) -> Guest:
     return cloud.guests[-1]
 
 
+def send_until_killed(begin: Callable[[Guest], None], guest: Guest) -> None:
+    """Begin an operation. Some respond only at their end, so a kill of the control plane drops their connection."""
+    with suppress(TransportError):
+        begin(guest)
+
+
 def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
     """Begin an operation, and return when its command is held."""
     begin, _ = OPERATIONS[operation]
     guest = create(cloud).becomes("ACTIVE") if begin else None
     cloud.admin.ok("POST", "/faults", {"fault": {"kind": "server-hold", "server": NAME, "call": call}}, service=LAB)
-    if begin:  # some requests are answered only at the end, or never
-        threading.Thread(target=begin, args=(guest,), daemon=True).start()
+    if begin:
+        threading.Thread(target=send_until_killed, args=(begin, guest), daemon=True).start()
     guest = guest or create(cloud)
     wait_long(lambda: cloud.admin.get("/faults", service=LAB)["faults"][0]["hits"], explain=guest.show)
     return guest
