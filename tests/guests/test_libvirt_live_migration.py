@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import weakref
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -92,6 +93,30 @@ def test_a_guest_arrives_with_its_disks_and_gets_the_devices_of_its_new_host(hos
             assert xml.findall(f"devices/disk/source[@file='{elsewhere.connection['data']['device_path']}']")
         assert [held.numa_topology for held in pair.driver.held(["two"])["two"]] == [pinned(max(cpus))]
         pair.driver.detach("two", spec.uuid, elsewhere, 60)
+
+
+def test_long_calls_have_a_connection_of_their_own_and_release_it(hosts, monkeypatch):
+    long_calls = ("createWithFlags", "managedSave", "migrateToURI3")
+    connections = {}
+
+    def record(name):
+        original = getattr(libvirt.virDomain, name)
+
+        def call(domain, *arguments):
+            connections[name] = weakref.ref(domain.connect())
+            return original(domain, *arguments)
+
+        monkeypatch.setattr(libvirt.virDomain, name, call)
+
+    for name in long_calls:
+        record(name)
+    with paired(hosts.driver()) as pair:
+        spec = pair.boot(hosts.guest())
+        for target in ("suspended", "running"):
+            pair.driver.power("one", spec.uuid, target, 0)
+        assert LiveMigrationRun(pair, spec).prepare().finish() == states.RUNNING
+        assert set(connections) == set(long_calls)
+        wait_long(lambda: not any(connection() for connection in connections.values()))  # the shared one stays open
 
 
 def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:

@@ -45,6 +45,15 @@ def find(host: Hypervisor, server: str) -> Domain | None:
     return domain if domain is not None and _has_record(domain) else None
 
 
+def for_long_call(host: Hypervisor, domain: Domain) -> Domain:
+    """Return the domain on a separate connection, for a call that can take minutes.
+
+    In libvirt's client, the thread with the oldest pending call sends the calls of all others. libvirt 9.0 can fail to
+    wake that thread, and each other call on the connection then waits for the next keepalive message.
+    """
+    return host.connection.open_separate().lookupByUUIDString(domain.UUIDString())
+
+
 def is_foreign(host: Hypervisor, server: str) -> bool:
     """Return whether the host has a domain with the server's uuid that Kilonova did not create."""
     domain, xml_text = _look_up(host, server), None

@@ -107,7 +107,7 @@ def _suspend(host: Hypervisor, domain: Domain, _timeout: int) -> int:
         try:
             passthrough.detach_all(domain)
             with errors.translate(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
-                domain.managedSave()
+                domains.for_long_call(host, domain).managedSave()
         except GuestUnharmed:
             passthrough.restore(host, domain)
             raise

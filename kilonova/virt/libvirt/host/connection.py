@@ -27,10 +27,11 @@ class Connection:
     """A thread-safe, reconnecting connection to a libvirt daemon.
 
     patience: seconds without a response after which the daemon counts as hung.
+    log_level: of the line that reports each successful connection.
     """
 
-    def __init__(self, uri: str, patience: int = 20) -> None:
-        self.uri, self._timeout = uri, patience
+    def __init__(self, uri: str, patience: int = 20, log_level: int = logging.INFO) -> None:
+        self.uri, self._timeout, self._log_level = uri, patience, log_level
         self._lock = threading.Lock()
         self._connection: Any = None
         self._opener: threading.Thread | None = None
@@ -53,6 +54,10 @@ class Connection:
             raise HypervisorUnreachable
         return opened
 
+    def open_separate(self) -> Any:
+        """Return another `virConnect` to the daemon, which closes once it is unused. Raises HypervisorUnreachable."""
+        return Connection(self.uri, self._timeout, logging.DEBUG).get()
+
     def close(self) -> None:
         """Release the connection. libvirt closes it when the pending calls have ended."""
         with self._lock:
@@ -68,7 +73,7 @@ class Connection:
             return
         with suppress(libvirt.libvirtError):  # not supported by drivers that need no daemon
             opened.setKeepAlive(max(1, self._timeout // (_KEEPALIVES + 1)), _KEEPALIVES)
-        LOG.info("Connected to libvirt at %s", self.uri)
+        LOG.log(self._log_level, "Connected to libvirt at %s", self.uri)
         self._connection, self._failure = opened, ""
 
 

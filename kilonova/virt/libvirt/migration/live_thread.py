@@ -53,7 +53,8 @@ def start(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) ->
                 passthrough.detach_ports(domain)
             if not resume and not dirty_tracking.is_reliable(host, domains.read_xml(domain)):
                 domain.suspend()
-            domain.migrateToURI3(to.uri, build_parameters(host, domain, to), _build_flags(host.settings, to) | resume)
+            parameters, flags = build_parameters(host, domain, to), _build_flags(host.settings, to) | resume
+            domains.for_long_call(host, domain).migrateToURI3(to.uri, parameters, flags)
         except Exception as error:
             LOG.warning("Sending guest %s to %s has failed: %s", domain.UUIDString(), to.host, error)
             future.set_exception(error)
