@@ -164,6 +164,32 @@ def test_a_shutdown_that_waits_does_not_end_the_guest_of_a_hard_reboot(
     assert driver.guest(HOST, spec.uuid).power_state == states.RUNNING
 
 
+def test_a_shutdown_that_waits_notices_a_domain_that_a_hard_reboot_has_only_defined(hosts, driver, monkeypatch):
+    spec, presses, defined = hosts.guest(), Queue(), Queue()
+    driver.start(HOST, spec)
+    domain_class = type(domains.get(driver.hypervisor(HOST), spec.uuid))
+    create = domain_class.createWithFlags
+
+    def press_and_miss_the_removal(_domain, flags):
+        presses.put(flags)
+        defined.get(timeout=PATIENCE)
+
+    def create_after_the_shutdown(domain, flags):
+        defined.put(None)
+        stopping.exception(PATIENCE)
+        return create(domain, flags)
+
+    monkeypatch.setattr(domain_class, "shutdownFlags", press_and_miss_the_removal)
+    monkeypatch.setattr(domain_class, "createWithFlags", create_after_the_shutdown)
+    with ThreadPoolExecutor() as pool:
+        stopping = pool.submit(driver.power, HOST, spec.uuid, "shutdown", int(PATIENCE))
+        presses.get(timeout=PATIENCE)
+        driver.remove(HOST, spec.uuid, (), keep="all")
+        driver.start(HOST, spec)
+    assert isinstance(stopping.exception(), GuestUnharmed)
+    assert driver.guest(HOST, spec.uuid).power_state == states.RUNNING
+
+
 @pytest.mark.full
 def test_a_guest_that_does_not_release_a_disk_keeps_it(hosts: Hosts, driver: LibvirtDriver) -> None:
     spec = hosts.guest(image=hosts.images.add(BLANK), disks=(hosts.volume(),))

@@ -47,9 +47,10 @@ def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
 
     def ended() -> bool:
         now = domains.find(host, server)
-        if now is None or now.ID() not in (run, -1) or _is_destroyed(now):
+        stopped = now is not None and domains.get_power_state(now) != states.RUNNING  # the cause is checked afterwards
+        if now is None or now.ID() not in (run, -1) or _is_changed_by_command(now, domain):
             raise GuestUnharmed(reason="another command has switched it off meanwhile")
-        return domains.get_power_state(now) != states.RUNNING
+        return stopped
 
     if timeout and domains.get_power_state(domain) == states.RUNNING:
         deadline = clock.monotonic() + get_shutdown_timeout(domains.read_record(domain).spec, timeout)
@@ -67,8 +68,15 @@ def crash_dump(host: Hypervisor, server: str) -> None:
         domains.get(host, server).injectNMI()
 
 
-def _is_destroyed(domain: Domain) -> bool:
-    return bool(domain.state() == [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED])
+def _is_changed_by_command(now: Domain, before: Domain) -> bool:
+    """Return whether a domain that was running has since been destroyed, defined anew, or is starting again."""
+    state = now.state()
+    if state == [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_UNKNOWN]:
+        return bool(before.connect().isAlive())  # a restart of libvirt also resets the reason
+    return state in (
+        [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED],
+        [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP],
+    )
 
 
 def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
