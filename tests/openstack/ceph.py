@@ -1,9 +1,11 @@
 """Hosts whose local disks are in Ceph, and images in Glance's store there. The cloud needs the optional service rbd."""
 
 import json
+import struct
 from contextlib import contextmanager
 
 from kilonova.tiny_image.build import PROPERTIES
+from kilonova.virt.libvirt.host.python_binding import rados, rbd
 from tests.openstack.access import ETC, control, output, wait_long
 
 OPTIONS = """[libvirt]
@@ -57,6 +59,35 @@ def full_pool():
     finally:
         output("ceph", "osd", "pool", "set-quota", "vms", "max_objects", "0")
         wait_long(lambda: not is_full())
+
+
+@contextmanager
+def failing_flatten():
+    """Let the hosts create clones in Glance's pool, and write their object maps, but not their data."""
+
+    def allow(osd):
+        output("ceph", "auth", "caps", "client.cinder", "mon", "profile rbd", "mgr", "profile rbd", "osd", osd)
+
+    writable = ("directory", "header.", "id.", "info", "object_map.", "trash")
+    grants = [f"profile rbd pool={pool}" for pool in output("ceph", "osd", "pool", "ls").split() if pool != "images"]
+    grants += [f"allow rwx pool=images object_prefix rbd_{prefix}" for prefix in writable]
+    allow(", ".join([*grants, "profile rbd-read-only pool=images"]))
+    try:
+        yield
+    finally:
+        allow("profile rbd")
+
+
+def detach_from_parent_list(image):
+    """Remove an image from its parent's children, as a flatten does before it removes the parent from the image."""
+    with rados.Rados(conffile="") as client, client.open_ioctx("vms") as vms, client.open_ioctx("images") as images:
+        with rbd.Image(images, image, read_only=True) as clone:
+            (_, disk, snapshot), clone_id = clone.parent_info(), clone.id().encode()
+        with rbd.Image(vms, disk, snapshot, read_only=True) as parent:
+            child = struct.pack("<qI", images.get_pool_id(), len(clone_id)) + clone_id + bytes(4)
+            request = struct.pack("<QBBI", parent.snap_get_id(snapshot), 2, 1, len(child)) + child
+            vms.execute(f"rbd_header.{parent.id()}", "rbd", "child_detach", request)
+            assert parent.list_children() == []
 
 
 @contextmanager

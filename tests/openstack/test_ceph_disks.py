@@ -88,9 +88,26 @@ def test_a_snapshot_stays_in_ceph_and_outlives_its_server(project):
     assert (shown["stores"], shown["disk_format"], shown["size"]) == ("ceph", "raw", 1 << 30)
     wait_long(lambda: project.member.image.get(f"/images/{image}")["os_hash_value"])  # Glance reads the clone
     server.delete()
-    assert "parent" not in ceph.describe(f"images/{image}@snap")
+    assert "parent" not in (flat := ceph.describe(f"images/{image}@snap"))
+    assert "object-map" in flat["features"]
     copy = project.boot(imageRef=image)
     assert (copy.checksum(), ceph.describe(f"vms/{copy.id}_disk")["parent"]["image"]) == (checksum, image)
+
+
+@pytest.mark.parametrize("detached", [False, True], ids=["copying", "detaching"])
+def test_a_snapshot_keeps_its_data_if_its_flattening_is_interrupted(project, detached):
+    server = project.boot()
+    checksum, log = server.fill(), ceph.ETC.parent / f"log/kn-agent{server.host[-1]}.log"
+    with ceph.failing_flatten():
+        image = server.snapshot()
+        wait_long(lambda: f"A snapshot of guest {server.id} may still depend on its disk" in log.read_text())
+    expected = wait_long(lambda: project.member.image.get(f"/images/{image}")["checksum"])  # read through the parent
+    if detached:
+        ceph.detach_from_parent_list(image)
+    server.delete()
+    assert "parent" not in ceph.describe(f"images/{image}@snap")
+    assert output("sh", "-c", f"rbd export --no-progress images/{image}@snap - | md5sum").split()[0] == expected
+    assert project.boot(imageRef=image).checksum() == checksum
 
 
 def test_boot_and_snapshot_of_a_ten_times_larger_image_move_no_data(project, raw_tiny, tmp_path):

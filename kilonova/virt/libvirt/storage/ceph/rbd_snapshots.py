@@ -18,7 +18,7 @@ from kilonova.virt.image_stores import ImageStores
 from kilonova.virt.libvirt.guest import domains, guest_agent
 from kilonova.virt.libvirt.host import orphans
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.host.python_binding import Domain, rbd
+from kilonova.virt.libvirt.host.python_binding import Domain, rados, rbd
 from kilonova.virt.libvirt.storage import snapshots
 from kilonova.virt.libvirt.storage.ceph import cluster, glance_images, transfer
 from kilonova.virt.libvirt.storage.ceph.cluster import Pool
@@ -29,6 +29,7 @@ LOG = logging.getLogger(__name__)
 _PREFIX: Final = "image-"
 _GLANCE_SNAPSHOT: Final = "snap"  # the name by which Glance's RBD store deletes it
 _UNPUBLISHED: Final = "kilonova.unpublished"  # metadata of a clone until Glance has activated its image
+_FLATTEN_STARTED: Final = "kilonova.flatten_started"  # metadata with the clone's id, because its own clones inherit it
 
 
 def take(host: Hypervisor, directory: GuestDirectory, domain: Domain, image: str) -> None:
@@ -120,16 +121,47 @@ def _finish(pool: Pool, disk: str, snapshot: str) -> None:
     """Flatten the clone of a snapshot, or remove it if Glance has never taken it. Then remove the snapshot."""
     if not pool.has_image(disk, snapshot):
         return
-    with pool.open_image(disk, snapshot=snapshot) as source:
-        clones = source.list_children()
-    for pool_name, name in clones:
+    for pool_name, name in _list_clones(pool, disk, snapshot):
         with pool.open_other(pool_name) as images, suppress(rbd.ImageNotFound):
             if name == snapshot.removeprefix(_PREFIX) and _is_abandoned(images, name):
                 images.remove_image(name)
             else:
-                with suppress(rbd.InvalidArgument), images.open_image(name, write=True) as clone:  # already flat
-                    clone.flatten()
+                _flatten(images, name)
     pool.remove_snapshot(disk, snapshot)
+
+
+def _list_clones(pool: Pool, disk: str, snapshot: str) -> list[tuple[str, str]]:
+    """Return the pool and name of each clone of a snapshot.
+
+    A flatten removes the clone from its parent's children before it removes the parent from the clone. If it was
+    interrupted in between, only Glance knows where the clone is.
+    """
+    with pool.open_image(disk, snapshot=snapshot) as source:
+        if (clones := list(source.list_children())) or not source.is_protected_snap(snapshot):
+            return clones
+    for found in glance_images.list_locations(pool, glance_images.locate(pool, snapshot.removeprefix(_PREFIX))):
+        with (
+            suppress(rados.ObjectNotFound, rbd.ImageNotFound, rbd.PermissionError),
+            pool.open_other(found.pool) as images,
+            images.open_image(found.image) as image,
+        ):
+            if image.parent_info() == (pool.name, disk, snapshot):
+                clones.append((found.pool, found.image))
+    return clones
+
+
+def _flatten(images: Pool, name: str) -> None:
+    """Flatten a clone. If an earlier attempt was interrupted, disable its object map first.
+
+    Ceph enters an object in the map before it copies the data, and a later flatten skips the objects in the map.
+    """
+    with images.open_image(name, write=True) as clone:
+        if dict(clone.metadata_list()).get(_FLATTEN_STARTED) != clone.id():
+            clone.metadata_set(_FLATTEN_STARTED, clone.id())
+        elif features := clone.features() & (rbd.RBD_FEATURE_OBJECT_MAP | rbd.RBD_FEATURE_FAST_DIFF):
+            clone.update_features(features, False)
+        with suppress(rbd.InvalidArgument):  # already flat
+            clone.flatten()
 
 
 def _is_abandoned(images: Pool, name: str) -> bool:
