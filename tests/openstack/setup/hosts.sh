@@ -78,6 +78,7 @@ up_libvirt() { # up_libvirt NUMBER
     render ssh sshd_config >"$etc/ssh/sshd_config"
     echo "host_uuid = \"${FSID%?}$1\"" >"$etc/libvirt/libvirtd.conf"
     printf '%s\n' 'security_driver = "none"' 'namespaces = []' >"$etc/libvirt/qemu.conf"
+    on "$host" install -d -o tss /var/lib/swtpm-localca # the package's own is hidden by each machine's /var/lib
     secure_libvirt "$host"
     start "$host-sshd" "$host" /usr/sbin/sshd -D -e
     start "$host-virtlogd" "$host" virtlogd

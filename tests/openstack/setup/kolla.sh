@@ -46,7 +46,6 @@ make_certificate() { # make_certificate PREFIX NAME PURPOSE: writes PREFIX-cert.
 secure_libvirt() { # secure_libvirt HOST: TCP with SASL, and VNC with TLS
     local etc=$STATE/machines/$1/etc/libvirt
     mkdir -p "$etc"/{sasl2,vnc}
-    on "$1" install -d -o tss /var/lib/swtpm-localca
     printf '%s\n' 'listen_tls = 0' 'listen_tcp = 1' 'auth_tcp = "sasl"' >>"$etc/libvirtd.conf"
     printf '%s\n' 'vnc_tls = 1' 'vnc_tls_x509_verify = 1' 'vnc_tls_x509_cert_dir = "/etc/libvirt/vnc"' >>"$etc/qemu.conf"
     printf '%s\n' 'mech_list: digest-md5' 'sasldb_path: /etc/libvirt/passwd.db' >"$etc/sasl2/libvirt.conf"

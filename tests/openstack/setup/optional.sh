@@ -10,8 +10,6 @@ up_barbican() {
     ln -sf "$ETC/barbican.conf" "$HOME/barbican.conf"
     serve barbican 9311 barbican.conf "paste.deploy:loadapp('config:$VENV/etc/barbican/barbican-api-paste.ini')"
     await_api barbican http://controller:9311
-    on host1 install -d -o tss /var/lib/swtpm-localca # the packages' own is hidden by each machine's /var/lib
-    on host2 install -d -o tss /var/lib/swtpm-localca
     ready Barbican
 }
 
