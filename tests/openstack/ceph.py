@@ -63,7 +63,7 @@ def full_pool():
 
 @contextmanager
 def failing_flatten():
-    """Let the hosts create clones in Glance's pool, and write their object maps, but not their data."""
+    """Make flattens fail: the hosts may create clones in Glance's pool and write their object maps, but no data."""
 
     def allow(osd):
         output("ceph", "auth", "caps", "client.cinder", "mon", "profile rbd", "mgr", "profile rbd", "osd", osd)
@@ -78,12 +78,13 @@ def failing_flatten():
         allow("profile rbd")
 
 
-def detach_from_parent_list(image):
+def remove_from_parents_children(image):
     """Remove an image from its parent's children, as a flatten does before it removes the parent from the image."""
     with rados.Rados(conffile="") as client, client.open_ioctx("vms") as vms, client.open_ioctx("images") as images:
         with rbd.Image(images, image, read_only=True) as clone:
             (_, disk, snapshot), clone_id = clone.parent_info(), clone.id().encode()
         with rbd.Image(vms, disk, snapshot, read_only=True) as parent:
+            # The snapshot's id, then a ChildImageSpec in encoding 2 (compatible with 1): pool, image, empty namespace
             child = struct.pack("<qI", images.get_pool_id(), len(clone_id)) + clone_id + bytes(4)
             request = struct.pack("<QBBI", parent.snap_get_id(snapshot), 2, 1, len(child)) + child
             vms.execute(f"rbd_header.{parent.id()}", "rbd", "child_detach", request)

@@ -103,7 +103,7 @@ def test_a_snapshot_keeps_its_data_if_its_flattening_is_interrupted(project, det
         wait_long(lambda: f"A snapshot of guest {server.id} may still depend on its disk" in log.read_text())
     expected = wait_long(lambda: project.member.image.get(f"/images/{image}")["checksum"])  # read through the parent
     if detached:
-        ceph.detach_from_parent_list(image)
+        ceph.remove_from_parents_children(image)
     server.delete()
     assert "parent" not in ceph.describe(f"images/{image}@snap")
     assert output("sh", "-c", f"rbd export --no-progress images/{image}@snap - | md5sum").split()[0] == expected

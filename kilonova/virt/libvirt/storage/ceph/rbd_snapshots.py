@@ -29,7 +29,8 @@ LOG = logging.getLogger(__name__)
 _PREFIX: Final = "image-"
 _GLANCE_SNAPSHOT: Final = "snap"  # the name by which Glance's RBD store deletes it
 _UNPUBLISHED: Final = "kilonova.unpublished"  # metadata of a clone until Glance has activated its image
-_FLATTEN_STARTED: Final = "kilonova.flatten_started"  # metadata with the clone's id, because its own clones inherit it
+_FLATTEN_STARTED: Final = "kilonova.flatten_started"
+"""Metadata that is set before a clone's first flatten. Its value is the clone's id, so an inherited copy differs."""
 
 
 def take(host: Hypervisor, directory: GuestDirectory, domain: Domain, image: str) -> None:
@@ -133,8 +134,8 @@ def _finish(pool: Pool, disk: str, snapshot: str) -> None:
 def _list_clones(pool: Pool, disk: str, snapshot: str) -> list[tuple[str, str]]:
     """Return the pool and name of each clone of a snapshot.
 
-    A flatten removes the clone from its parent's children before it removes the parent from the clone. If it was
-    interrupted in between, only Glance knows where the clone is.
+    A flatten removes the clone from its parent's children before it removes the clone's link to the parent. If it was
+    interrupted in between, only Glance knows where the clone is. An unprotected snapshot has no such clone.
     """
     with pool.open_image(disk, snapshot=snapshot) as source:
         if (clones := list(source.list_children())) or not source.is_protected_snap(snapshot):
@@ -153,7 +154,7 @@ def _list_clones(pool: Pool, disk: str, snapshot: str) -> list[tuple[str, str]]:
 def _flatten(images: Pool, name: str) -> None:
     """Flatten a clone. If an earlier attempt was interrupted, disable its object map first.
 
-    Ceph enters an object in the map before it copies the data, and a later flatten skips the objects in the map.
+    Ceph marks an object as existing before it copies the data, and a later flatten skips the marked objects.
     """
     with images.open_image(name, write=True) as clone:
         if dict(clone.metadata_list()).get(_FLATTEN_STARTED) != clone.id():
