@@ -104,7 +104,11 @@ def test_a_snapshot_keeps_its_data_if_its_flattening_is_interrupted(project, det
     expected = wait_long(lambda: project.member.image.get(f"/images/{image}")["checksum"])  # read through the parent
     if detached:
         ceph.remove_from_parents_children(image)
+    output("rbd", "clone", f"vms/{server.id}_disk@image-{image}", other := f"images/operators-{image}")
     server.delete()
+    assert "parent" not in ceph.describe(other)
+    assert "object-map" in ceph.describe(other)["features"]  # this was its first flatten
+    output("rbd", "rm", "--no-progress", other)
     assert "parent" not in ceph.describe(f"images/{image}@snap")
     assert output("sh", "-c", f"rbd export --no-progress images/{image}@snap - | md5sum").split()[0] == expected
     assert project.boot(imageRef=image).checksum() == checksum

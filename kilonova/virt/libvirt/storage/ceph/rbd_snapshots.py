@@ -6,6 +6,7 @@ The image is usable at once, and is then flattened in the background. Until that
 
 from __future__ import annotations
 
+import json
 import logging
 from contextlib import AbstractContextManager, suppress
 from functools import partial
@@ -18,7 +19,7 @@ from kilonova.virt.image_stores import ImageStores
 from kilonova.virt.libvirt.guest import domains, guest_agent
 from kilonova.virt.libvirt.host import orphans
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.host.python_binding import Domain, rados, rbd
+from kilonova.virt.libvirt.host.python_binding import Domain, rbd
 from kilonova.virt.libvirt.storage import snapshots
 from kilonova.virt.libvirt.storage.ceph import cluster, glance_images, transfer
 from kilonova.virt.libvirt.storage.ceph.cluster import Pool
@@ -29,8 +30,8 @@ LOG = logging.getLogger(__name__)
 _PREFIX: Final = "image-"
 _GLANCE_SNAPSHOT: Final = "snap"  # the name by which Glance's RBD store deletes it
 _UNPUBLISHED: Final = "kilonova.unpublished"  # metadata of a clone until Glance has activated its image
-_FLATTEN_STARTED: Final = "kilonova.flatten_started"
-"""Metadata that is set before a clone's first flatten. Its value is the clone's id, so an inherited copy differs."""
+_FLATTENING: Final = "kilonova.flattening."
+"""With a snapshot's name, metadata of its disk: the pool and name of each clone whose flatten has started, as JSON."""
 
 
 def take(host: Hypervisor, directory: GuestDirectory, domain: Domain, image: str) -> None:
@@ -111,55 +112,57 @@ def _finish_all(host: Hypervisor, *directories: GuestDirectory) -> None:
 
 
 def _finish_disk(pool: Pool, disk: str) -> None:
-    with suppress(rbd.ImageNotFound):
-        for snapshot in pool.list_snapshots(disk):
-            if snapshot.startswith(_PREFIX):
-                with _get_lock(pool.host, disk, snapshot):
-                    _finish(pool, disk, snapshot)
+    try:
+        names = pool.list_snapshots(disk)
+    except rbd.ImageNotFound:
+        return
+    for snapshot in names:
+        if snapshot.startswith(_PREFIX):
+            with _get_lock(pool.host, disk, snapshot):
+                _finish(pool, disk, snapshot)
 
 
 def _finish(pool: Pool, disk: str, snapshot: str) -> None:
-    """Flatten the clone of a snapshot, or remove it if Glance has never taken it. Then remove the snapshot."""
+    """Flatten the clone of a snapshot, or remove it if Glance has never taken it. Then remove the snapshot.
+
+    A flatten removes the clone from its parent's children before it removes the clone's link to the parent. So the
+    clones are recorded on the disk first, where a retry finds them even if the flatten was interrupted in between.
+    """
     if not pool.has_image(disk, snapshot):
         return
-    for pool_name, name in _list_clones(pool, disk, snapshot):
-        with pool.open_other(pool_name) as images, suppress(rbd.ImageNotFound):
-            if name == snapshot.removeprefix(_PREFIX) and _is_abandoned(images, name):
-                images.remove_image(name)
-            else:
-                _flatten(images, name)
+    key = _FLATTENING + snapshot
+    with pool.open_image(disk, snapshot=snapshot) as source:
+        started = {tuple(clone) for clone in json.loads(dict(source.metadata_list()).get(key, "[]"))}
+        clones = sorted(started.union(source.list_children()))
+    if clones:
+        with pool.open_image(disk, write=True) as source:
+            source.metadata_set(key, json.dumps(clones))
+        for pool_name, name in clones:
+            with pool.open_other(pool_name) as images:
+                _finish_clone(images, name, snapshot, retry=(pool_name, name) in started)
+        with pool.open_image(disk, write=True) as source:
+            source.metadata_remove(key)
     pool.remove_snapshot(disk, snapshot)
 
 
-def _list_clones(pool: Pool, disk: str, snapshot: str) -> list[tuple[str, str]]:
-    """Return the pool and name of each clone of a snapshot.
-
-    A flatten removes the clone from its parent's children before it removes the clone's link to the parent. If it was
-    interrupted in between, only Glance knows where the clone is. An unprotected snapshot has no such clone.
-    """
-    with pool.open_image(disk, snapshot=snapshot) as source:
-        if (clones := list(source.list_children())) or not source.is_protected_snap(snapshot):
-            return clones
-    for found in glance_images.list_locations(pool, glance_images.locate(pool, snapshot.removeprefix(_PREFIX))):
-        with (
-            suppress(rados.ObjectNotFound, rbd.ImageNotFound, rbd.PermissionError),
-            pool.open_other(found.pool) as images,
-            images.open_image(found.image) as image,
-        ):
-            if image.parent_info() == (pool.name, disk, snapshot):
-                clones.append((found.pool, found.image))
-    return clones
+def _finish_clone(images: Pool, name: str, snapshot: str, *, retry: bool) -> None:
+    try:
+        if name == snapshot.removeprefix(_PREFIX) and _is_abandoned(images, name):
+            images.remove_image(name)
+        else:
+            _flatten(images, name, retry=retry)
+    except rbd.ImageNotFound:
+        if images.has_image(name):  # otherwise it has been deleted, and needs no parent
+            raise
 
 
-def _flatten(images: Pool, name: str) -> None:
-    """Flatten a clone. If an earlier attempt was interrupted, disable its object map first.
+def _flatten(images: Pool, name: str, *, retry: bool) -> None:
+    """Flatten a clone. A retry disables its object map first.
 
     Ceph marks an object as existing before it copies the data, and a later flatten skips the marked objects.
     """
     with images.open_image(name, write=True) as clone:
-        if dict(clone.metadata_list()).get(_FLATTEN_STARTED) != clone.id():
-            clone.metadata_set(_FLATTEN_STARTED, clone.id())
-        elif features := clone.features() & (rbd.RBD_FEATURE_OBJECT_MAP | rbd.RBD_FEATURE_FAST_DIFF):
+        if retry and (features := clone.features() & (rbd.RBD_FEATURE_OBJECT_MAP | rbd.RBD_FEATURE_FAST_DIFF)):
             clone.update_features(features, False)
         with suppress(rbd.InvalidArgument):  # already flat
             clone.flatten()
