@@ -131,6 +131,16 @@ def test_pack_stops_moving_servers_off_a_host_on_which_one_stays(cloud: Cloud) -
     assert f"{HOST} will not become empty" in str(rebalance.get_latest(cloud.api).servers[1].reason)
 
 
+def test_pack_names_the_server_that_keeps_the_others_on_their_host(cloud: Cloud) -> None:
+    add(cloud, 3)
+    *_, new = add(cloud, 4, OTHER)
+    rebalance.start(cloud.api, ADMIN, PACK)
+    change(cloud, new, host=HOST)
+    cloud.run()
+    reasons = [member.reason for member in rebalance.get_latest(cloud.api).servers]
+    assert reasons == [f"Host {HOST} will not become empty, because server {new} stays on it."] * 3
+
+
 def test_a_move_waits_for_the_earlier_moves_that_leave_its_destination(cloud: Cloud) -> None:
     add(cloud, 2)
     add(cloud, 2, OTHER)

@@ -164,11 +164,14 @@ def _read_slots(api: ApiContext, connection: Connection, batch: Batch, elsewhere
 
 def _find_remaining_server(api: ApiContext, run: BatchRun, members: list[Member], host: str) -> str | None:
     """Return why a host will not become empty, or None if all of its servers are still to leave."""
+    prefix = f"Host {host} will not become empty"
     leaving = {entry.server for entry in members if entry.source == host and entry.status != "stays"}
+    skipped = {entry.server for entry in members if (entry.reason or "").startswith(prefix)}
     with api.cells.database(run.database).read() as connection:
         hosted = host_workload.list_servers(connection, [host]).get(host, ())
-    other = next((server.uuid for server in hosted if server.uuid not in leaving), None)
-    return other and f"Host {host} will not become empty, because server {other} stays on it."
+    staying = (server.uuid for server in hosted if server.uuid not in leaving)
+    other = min(staying, key=lambda uuid: uuid in skipped, default=None)  # the cause, if it is still there
+    return other and f"{prefix}, because server {other} stays on it."
 
 
 def _check_member(
