@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from itertools import takewhile
-from typing import Any
+from typing import Any, Final
 
 from kilonova.api.scheduler.server_timeline import WAIT_LABELS
 from kilonova.compute.cloud_status import WaitingWorkflow
 from kilonova.core import clock
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.step import COMMAND
+from kilonova.workflows.engine.timeline import POLLING
 from kilonova.workflows.server_timeline import get_step_name, to_milliseconds
+
+_BATCHES: Final = ("move_batch", "recover_host")
 
 
 def describe(row: WaitingWorkflow) -> dict[str, Any]:
@@ -39,6 +42,8 @@ def _find_wait(row: WaitingWorkflow) -> tuple[str, int, str | None]:
         return "unknown: a newer release runs it", changed, None
     if log.activity.waits:
         event, since = log.activity.waits[-1]
+        if event == POLLING and row.name in _BATCHES:
+            return "its moves or an operator", since, None
         host = log.activity.host if event == COMMAND else ""
         return f"host {host}" if host else WAIT_LABELS.get(event, event), since, None
     if tries := list(takewhile(lambda period: period.result == "retried", reversed(log.timeline))):

@@ -36,6 +36,13 @@ def test_a_wait_has_its_cause_and_its_start(checkpoint, has_conductor, expected)
     assert (found["waits_for"], found["since"].removeprefix("1970-01-01T00:00:")[:-1], found["error"]) == expected
 
 
+@pytest.mark.parametrize(("name", "expected"), [("move_batch", "its moves or an operator"), ("build", "a service")])
+def test_a_batch_that_polls_waits_for_no_service(name, expected):
+    log = state_machine.encode(state_machine.park(STARTED, (), 2000).log)
+    row = WaitingWorkflow("w", name, "s", "parked", 0, log, CHANGED, CHANGED, True)
+    assert workflow_waits.describe(row)["waits_for"] == expected
+
+
 def test_a_workflow_of_a_newer_release_is_listed():
     row = WaitingWorkflow("w", "new", "s", "parked", 3, '{"format": 99}', CHANGED, CHANGED, True)
     assert workflow_waits.describe(row)["waits_for"] == "unknown: a newer release runs it"
