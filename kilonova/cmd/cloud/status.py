@@ -36,9 +36,8 @@ _FINDINGS_TIMEOUT = 20.0  # seconds
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova status` to its argument parser."""
     api_clients.add_cloud_options(parser, "the state directory, unless --deployment is given")
-    parser.add_argument(
-        "--deployment", action="store_true", help="ask the API of the cloud that the OS_* variables name"
-    )
+    text = "ask the API: as the administrator of --state-dir or of `kilonova env`, or else with the OS_* variables"
+    parser.add_argument("--deployment", action="store_true", help=text)
     table_output.add_format_option(parser)
     text = f"how long the reconcilers may look for findings; 0 skips them (default: {_FINDINGS_TIMEOUT:g})"
     parser.add_argument("--findings-timeout", type=_parse_seconds, metavar="SECONDS", help=text)
