@@ -31,7 +31,7 @@ _PREFIX: Final = "image-"
 _GLANCE_SNAPSHOT: Final = "snap"  # the name by which Glance's RBD store deletes it
 _UNPUBLISHED: Final = "kilonova.unpublished"  # metadata of a clone until Glance has activated its image
 _FLATTENING: Final = "kilonova.flattening."
-"""With a snapshot's name, metadata of its disk: the pool and name of each clone whose flatten has started, as JSON."""
+"""Prefix of a disk's metadata keys, before a snapshot's name. The value lists the clones being flattened, as JSON."""
 
 
 def take(host: Hypervisor, directory: GuestDirectory, domain: Domain, image: str) -> None:
