@@ -48,6 +48,7 @@ class Entry:
     Waiting.
     waits: the events that it waits for.
     expired: the wait has timed out.
+    retry: the epoch in which a try failed, and the time of `clock.monotonic` at which the next one is due.
     stale: the database may hold unread events.
     inbox: results of agent commands, kept only in memory because agents repeat them.
 
@@ -64,6 +65,7 @@ class Entry:
     dropped: bool = False
     stale: bool = True
     expired: bool = False
+    retry: tuple[int | None, float] | None = None
     waits: frozenset[tuple[str, str]] = frozenset()
     inbox: list[DeliveredEvent] = field(default_factory=list)
     timer: Timer | None = None

@@ -52,6 +52,9 @@ MOVED_TO: Final = "moved_to"
 TRIES: Final = 6
 """How often most steps are tried when another service is unavailable: for half a minute, in which it can restart."""
 
+HOOK_TRIES: Final = 10
+"""How often `on_failed` or `on_error` is tried: for about four minutes, like an undo."""
+
 COMMAND = "verb"  # the value that journals have had since 0.1.0
 """Name of the event, key = `CommandId.id`, that carries an agent's report."""
 
@@ -340,7 +343,7 @@ class Workflow(Generic[Params, State]):
     on_failed(api, run, failure) runs after all steps were undone.
 
     on_error(api, run, failure) runs after a failure past the point of no return; it defaults to on_failed. If either of
-    these two raises, it is retried with back-off, ten times at most.
+    these two raises, it is retried with back-off, up to HOOK_TRIES tries.
     """
 
     name: str

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kilonova.core import seeded_random, tracing
+from kilonova.core import clock, seeded_random, tracing
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.sql.connection import Connection
@@ -24,11 +24,21 @@ from kilonova.workflows.engine.context import Recorder
 from kilonova.workflows.engine.journal import WriteFailed, commit
 from kilonova.workflows.engine.run import ActiveRun, now_ms
 from kilonova.workflows.engine.state_machine import Checkpoint
-from kilonova.workflows.engine.step import CANCEL, Done, Failure, FailureHook, Outcome, Parked, Step, StepFailed, Write
+from kilonova.workflows.engine.step import (
+    CANCEL,
+    HOOK_TRIES,
+    Done,
+    Failure,
+    FailureHook,
+    Outcome,
+    Parked,
+    Step,
+    StepFailed,
+    Write,
+)
 
 LOG = logging.getLogger(__name__)
 
-HOOK_TRIES = 10
 WRITE_TRIES = 5
 """How often a step's SQL may fail because of a lost connection or a deadlock before the step counts as failed."""
 
@@ -61,9 +71,24 @@ class EngineServices:
 
 def run_step(services: EngineServices, run: ActiveRun) -> bool:
     """Advance a workflow by running its next step, undo function or failure handler."""
+    if (delay := _get_remaining_back_off(run)) > 0:
+        services.on_parked(run, (), delay, True)
+        return False
+    run.entry.retry = None
     run.entry.source = run.entry.source or seeded_random.derive_source("workflow", run.id)
     with seeded_random.use(run.entry.source), _start_span(run):
         return _run_step(services, run)
+
+
+def _get_remaining_back_off(run: ActiveRun) -> float:
+    """Return the seconds until a failed try may be repeated, so that wake-ups do not use up the retries.
+
+    A cancellation ends the back-off, and so does a new claim of the workflow.
+    """
+    if run.entry.retry is None or run.expired or _is_cancelled(run):
+        return 0.0
+    epoch, due = run.entry.retry
+    return due - clock.monotonic() if epoch == run.entry.epoch else 0.0
 
 
 def _start_span(run: ActiveRun) -> tracing.Span:
@@ -319,6 +344,7 @@ def _park_for_retry(services: EngineServices, run: ActiveRun, error: Exception, 
     failure, now = state_machine.to_failure(error, run.step), now_ms()
     checkpoint = state_machine.schedule_retry(run.checkpoint, failure, now, now + int(seconds * 1000))
     _commit_parked(services, run, checkpoint, (), seconds)
+    run.entry.retry = run.entry.epoch, clock.monotonic() + seconds
     return False
 
 

@@ -181,6 +181,37 @@ def test_an_unreachable_service_is_retried_with_backoff_as_often_as_the_step_all
     assert lab.clock.seconds == pytest.approx(1 + 2)
 
 
+@pytest.mark.parametrize("failing", ["do", "undo", "on_failed"])
+def test_waking_a_workflow_does_not_use_up_its_retries(lab: EngineHarness, failing: str) -> None:
+    tried_at: list[float] = []
+
+    def call_service(*_arguments: Any) -> None:
+        tried_at.append(lab.clock.seconds)
+        if len(tried_at) < 3:
+            raise Unavailable("away")
+
+    functions = {"do": traced_function([], "a", Conflict("no")), "undo": NOTHING, failing: call_service}
+    step = Step("a", functions["do"], undo=functions["undo"], tries=3)
+    lab.open(untyped("w", (step,), on_failed=functions.get("on_failed")))
+    lab.begin()
+    for _ in range(3):
+        lab.clock.seconds += 0.25
+        lab.engine.wake(CELL, "w1")
+        lab.pool.run()
+    lab.driver.run()
+    assert tried_at == pytest.approx([0, 1, 3])
+
+
+def test_a_cancellation_does_not_wait_for_the_next_retry(lab: EngineHarness) -> None:
+    seen: Seen = []
+    step = Step("a", traced_function(seen, "a", Unavailable("away")), undo=traced_function(seen, "-a"), tries=3)
+    lab.open(untyped("w", (step,)))
+    lab.begin()
+    lab.engine.cancel(CELL, SERVER, "w1")
+    lab.pool.run()
+    assert (seen, lab.states) == (["a", "-a"], {"w1": "undone"})
+
+
 def test_an_undo_that_raises_is_repeated_and_then_given_up_and_the_others_still_run(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(
