@@ -23,7 +23,15 @@ from tests.workflows.invariants import assert_stable, get_live_servers, guests, 
 from tests.workflows.move_requests import after
 from tests.workflows.repairs import apply_findings
 from tests.workflows.scenario_runner import FaultPoints, ScenarioRunner
-from tests.workflows.scenarios import add_accelerators, attach_share, booted, request_action, server_group, soft_delete
+from tests.workflows.scenarios import (
+    add_accelerators,
+    attach_share,
+    booted,
+    remove,
+    request_action,
+    server_group,
+    soft_delete,
+)
 from tests.workflows.workflow_scenarios import BY_NAME
 
 HOSTS = {f"sim-000{number}" for number in range(1, 5)}
@@ -115,6 +123,17 @@ def test_accelerators_are_bound_anew_after_shelving_and_an_evacuation(cloud: Clo
 def test_a_soft_deletion_confirms_a_resize(cloud: Cloud) -> None:
     server = after(cloud, booted(cloud)[0], move_requests.resize, soft_delete)
     assert (server.vm_state, guests(cloud)) == (states.SOFT_DELETED, {(server.uuid, server.host)})
+
+
+def test_a_deletion_during_a_confirmation_releases_the_source_after_an_outage_of_placement(cloud: Cloud) -> None:
+    server = after(cloud, booted(cloud)[0], move_requests.resize).uuid
+    cloud.away.add("placement")
+    cloud.process.timers.after(120, cloud.away.clear)
+    move_requests.confirm(cloud, server)
+    cloud.work()
+    remove(cloud, server)
+    cloud.run()
+    assert assert_stable(cloud) == {}
 
 
 def test_a_resize_is_confirmed_after_the_window(cloud: Cloud) -> None:

@@ -17,8 +17,8 @@ from kilonova.db.queries.migrations import Migration
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import RequestBuilder
 from kilonova.workflows.engine.step import (
+    HOOK_TRIES,
     NOTHING,
-    TRIES,
     AnyRun,
     AnyStep,
     Done,
@@ -101,7 +101,7 @@ def on_failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
     try:
         _release(api, run, migration)
     except KilonovaError as error:
-        if isinstance(error, Unavailable) and run.tries + 1 < TRIES:
+        if isinstance(error, Unavailable) and run.tries + 1 < HOOK_TRIES:
             raise  # the engine calls this handler again
         LOG.warning("The allocations of migration %s are left to a reconciler: %s", migration.uuid, error.text)
     return _mark_confirmed(migration)
