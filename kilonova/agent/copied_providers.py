@@ -34,7 +34,7 @@ class CopiedProviderTracker(ResourceTracker):
         identity, traits = self._inventory.identity(host), frozenset({DISABLED} if disabled else ())
         return Provider(identity.uuid, identity.node, {name: {} for name in _FILLED if state.full}, {}, traits)
 
-    def _send_children(self, desired: Provider) -> None:
+    def _send_children(self, host: str, desired: Provider) -> None:
         """Do nothing, because child providers depend on neither the service's status nor the fault."""
 
     def _send(self, desired: Provider, parent: str | None = None) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import Any, Final, Protocol
@@ -85,6 +85,7 @@ class ResourceTracker:
         self._waiting = frozenset[str]()
         self._stopping = threading.Event()
         self.first_done = threading.Event()
+        self.on_cards_adopted: Callable[[str], None] = lambda _host: None  # when `get_adopted_cards` has changed
         self._check_configuration()
 
     def _check_configuration(self) -> None:
@@ -301,7 +302,7 @@ class ResourceTracker:
         for attempt in range(_TRIES):
             try:
                 self._send(desired)
-                self._send_children(desired)
+                self._send_children(host, desired)
                 break
             except Conflict:
                 if attempt == _TRIES - 1:
@@ -315,7 +316,7 @@ class ResourceTracker:
         if self._differs(host):  # disabled or enabled while it was being sent
             self._sync(host)
 
-    def _send_children(self, desired: Provider) -> None:
+    def _send_children(self, host: str, desired: Provider) -> None:
         """Sync a host's child providers, and delete those of devices that are no longer offered.
 
         A child that exists under its name keeps its UUID, which Nova may have chosen, and so its allocations.
@@ -326,7 +327,7 @@ class ResourceTracker:
         if not self._had_children:
             return
         existing = {row["name"]: row for row in self._placement.list_providers(in_tree=desired.uuid)}
-        self._store_adopted_cards(desired, existing)
+        self._store_adopted_cards(host, desired, existing)
         for child in desired.children:
             self._send(replace(child, uuid=existing.pop(child.name, {}).get("uuid", child.uuid)), desired.uuid)
         for row in existing.values():
@@ -340,7 +341,7 @@ class ResourceTracker:
             except Conflict as error:
                 LOG.error("The provider %s is no longer offered but still in use: %s", row["name"], error.text)
 
-    def _store_adopted_cards(self, desired: Provider, existing: dict[str, Any]) -> None:
+    def _store_adopted_cards(self, host: str, desired: Provider, existing: dict[str, Any]) -> None:
         adopted = {
             child.name.rpartition("_")[2].lower(): uuid
             for child in desired.children
@@ -348,6 +349,7 @@ class ResourceTracker:
         }
         if adopted != self.get_adopted_cards(desired.uuid):
             self._state.set_value(f"cards of {desired.uuid}", json.dump_str(adopted))
+            self.on_cards_adopted(host)
 
     def get_adopted_cards(self, root: str) -> dict[str, str]:
         """Return the UUIDs that Nova has chosen for the providers of a host's PCI cards, by address."""

@@ -114,6 +114,7 @@ class Agent:
         self._tracker = tracker(placement, driver, self._state, settings)
         self._claims = Claims(driver, settings, placement, self._tracker.get_adopted_cards)
         self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
+        self._tracker.on_cards_adopted = self._reporter.mark_changed  # a report names the providers of its cards
         self._dispatcher = Dispatcher(
             bus,
             driver,
@@ -389,6 +390,7 @@ class Agent:
             self._tracker.start(self._hosts)
             self._tracker.first_done.wait(_FIRST_WAIT)
         self._apply_results(self._reporter.report(others))
+        self._apply_results(self._reporter.report_changed())  # the tracker may have adopted cards
         if not self._registered.is_set():
             LOG.info("The agent %s serves %s hosts (epoch %s)", self.id, len(self._hosts), self.epoch)
         self._registered.set()

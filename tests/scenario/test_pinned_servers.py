@@ -210,9 +210,8 @@ enabled_filters = ComputeFilter, NUMATopologyFilter, PciPassthroughFilter
 """
 
 
-@pytest.mark.full  # it may wait for the next periodic report
 def test_cards_whose_providers_nova_has_created_are_claimed(tmp_path: Path) -> None:
-    state, config = tmp_path / "state", f"{IN_PLACEMENT}[DEFAULT]\nreport_interval = 1\n"
+    state, config = tmp_path / "state", f"{IN_PLACEMENT}[DEFAULT]\nupdate_resources_interval = -1\n"
     with start_cloud(state, hosts=1, config=config) as here:
         here.provider("sim-0001_0000:80:00.0")
     with closing(sqlite3.connect(next(state.rglob("placement.db")))) as connection, connection:
@@ -221,7 +220,7 @@ def test_cards_whose_providers_nova_has_created_are_claimed(tmp_path: Path) -> N
         agent.delete_fingerprints("provider", ["sim-0001"])  # as an adoption does
     with start_cloud(state, hosts=1, config=config) as here:
         gpu = flavor(here, "gpu", 1, pci_alias="gpu:1")
-        (server, _) = wait_until(lambda: fill(here.demo.at(VERSION), gpu))
+        (server, _) = fill(here.demo.at(VERSION), gpu)
         assert any(uuid.startswith("00000000") for uuid in here.allocations(server))
 
 
