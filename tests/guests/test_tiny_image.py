@@ -35,3 +35,12 @@ def test_it_boots_and_takes_address_and_files_from_a_config_drive(cloud: GuestCl
     assert said.startswith("hello")
     assert f"{guest.fixed_ip}/23" in said
     guest.delete()
+
+
+def test_it_makes_a_host_key_beside_what_an_interrupted_attempt_has_left(cloud: GuestCloud) -> None:
+    """A snapshot of a guest that has just booted has dropbearkey's temporary file, whose name has a process id."""
+    guest = cloud.boot("leftovers")
+    guest.run("cd /etc/dropbear && rm host_key && for pid in $(seq 2000); do : >host_key.tmp$pid; done && sync")
+    guest.act("reboot", {"type": "HARD"}).booted()
+    assert guest.run("ls /etc/dropbear").split() == ["host_key"]
+    guest.delete()
