@@ -11,6 +11,7 @@ import pytest
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers
 
+_HERE = Path(__file__).parent
 _running = ExitStack()
 _BROKER_OPTIONS = """
 [oslo_messaging_rabbit]
@@ -32,11 +33,23 @@ def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         yield found
 
 
+def _uses_shared_deployment(item) -> bool:
+    """Return whether a test uses the fixture `people` of this file, which its module may override."""
+    return item.path.parent == _HERE and "people" in item.fixturenames and not hasattr(item.module, "people")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run the shared deployment's tests first in this folder, so that it has stopped before others start their own."""
+    here = [item for item in items if item.path.parent == _HERE]
+    ordered = iter(sorted(here, key=_uses_shared_deployment, reverse=True))
+    items[:] = [next(ordered) if item.path.parent == _HERE else item for item in items]
+
+
 @pytest.fixture(autouse=True)
 def _stop_after_last_use(request: pytest.FixtureRequest) -> Iterator[None]:
     """Stop the deployment before the session ends, because it holds most connections that a database server allows."""
     yield
-    here = Path(__file__).parent
-    users = [item for item in request.session.items if item.path.parent == here and "people" in item.fixturenames]
+    users = [item for item in request.session.items if _uses_shared_deployment(item)]
     if [request.node] == users[-1:]:
         _running.close()
