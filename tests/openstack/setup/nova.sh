@@ -98,6 +98,15 @@ up_nova() {
     ready Nova
 }
 
+# A conductor drops the calls that arrive while it shuts down. A host whose heartbeat is dropped waits for the RPC
+# timeout, and is then considered down. Calls that arrive later stay in the queue for the next conductor.
+stop_nova_conductor() {
+    local name
+    for name in "${NOVA_HOSTS[@]}"; do signal STOP "$name"; done
+    stop nova-conductor
+    for name in "${NOVA_HOSTS[@]}"; do signal CONT "$name"; done
+}
+
 up_cell2() { # optional: a second cell, whose two hosts keep shelved servers, and soft deletion, for tests/takeover
     local name config=(--config-file "$ETC/nova.conf" --config-file "$ETC/cell2.conf") hosts=(sim-010{1,2})
     local database=mysql+pymysql://openstack:$PASSWORD@controller/nova_cell2 broker=rabbit://openstack:$PASSWORD@controller:5672/cell2
@@ -111,7 +120,8 @@ up_cell2() { # optional: a second cell, whose two hosts keep shelved servers, an
     for name in "${hosts[@]}"; do up_nova_compute "$name" --config-file "$ETC/cell2.conf"; done
     for name in "${hosts[@]}"; do await_process "$name" "${MIRROR[@]}" check_host "$name"; done
     once nova-cell2-hosts "${NOVA_MANAGE[@]}" cell_v2 discover_hosts
-    stop nova-api nova-metadata nova-scheduler nova-conductor # they read the list of cells only once
+    stop nova-api nova-metadata nova-scheduler # these and the conductor read the list of cells only once
+    stop_nova_conductor
     for name in nova-api nova-metadata nova-scheduler nova-conductor; do start $name; done
     await_api nova-api http://controller:8774
     await_api nova-metadata http://controller:8775
