@@ -108,7 +108,7 @@ COMPUTE: Options = {
     "spice": consoles.SPICE,
     "vendordata_dynamic_auth": service_clients.VENDORDATA_DYNAMIC_AUTH,
     "vnc": consoles.VNC,
-    "workarounds": (*filter_scheduler.WORKAROUNDS, *libvirt_disks.WORKAROUNDS),
+    "workarounds": (*filter_scheduler.WORKAROUNDS, *libvirt.WORKAROUNDS, *libvirt_disks.WORKAROUNDS),
 }
 
 PLACEMENT: Options = {

@@ -33,6 +33,20 @@ IMAGE_CACHE = (
     ),
 )
 
+WORKAROUNDS = (
+    cfg.BoolOpt(
+        "skip_cpu_compare_at_startup",
+        default=False,
+        help="Start the agent without comparing [libvirt] cpu_models and cpu_model_extra_flags with the host's CPU.",
+    ),
+    cfg.BoolOpt(
+        "skip_cpu_compare_on_dest",
+        default=False,
+        help="Accept live migrations to this host without comparing CPUs first. libvirt still checks a guest's CPU"
+        " when the transfer begins, except with host-passthrough.",
+    ),
+)
+
 OPTS = (
     cfg.StrOpt(
         "virt_type", default="kvm", choices=["kvm", "lxc", "qemu", "parallels"],
@@ -43,7 +57,10 @@ OPTS = (
         "cpu_mode", choices=["host-model", "host-passthrough", "custom", "none"],
         help="How guests' CPU model is chosen. Unset means host-model with KVM, and a plain x86-64-v2 CPU without.",
     ),
-    cfg.ListOpt("cpu_models", default=[], help="The CPU model for cpu_mode = custom. Only the first one is used."),
+    cfg.ListOpt(
+        "cpu_models", default=[],
+        help="The CPU model for cpu_mode = custom, in upper or lower case. Only the first one is used.",
+    ),
     cfg.ListOpt("cpu_model_extra_flags", default=[], help="Guest CPU flags to add (pcid or +pcid) or remove (-hle)."),
     cfg.ListOpt(
         "hw_machine_type", item_type=types.String(regex=r"^\w+=[\w.-]+$"),

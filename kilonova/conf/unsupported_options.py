@@ -169,8 +169,7 @@ WARNING: Final = (
         for name in (
             "disable_deep_image_inspection", "disable_libvirt_livesnapshot", "enable_qemu_monitor_announce_self",
             "handle_virt_lifecycle_events", "libvirt_disable_apic", "reserve_disk_resource_for_image_cache",
-            "skip_cpu_compare_at_startup", "skip_cpu_compare_on_dest", "skip_hypervisor_version_check_on_lm",
-            "wait_for_vif_plugged_event_during_hard_reboot",
+            "skip_hypervisor_version_check_on_lm", "wait_for_vif_plugged_event_during_hard_reboot",
         )
     ),
     Unsupported(

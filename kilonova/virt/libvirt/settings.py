@@ -40,6 +40,8 @@ class LibvirtSettings:
     cpu_mode: str | None = option("libvirt.cpu_mode")
     cpu_models: tuple[str, ...] = option("libvirt.cpu_models")
     cpu_model_extra_flags: tuple[str, ...] = option("libvirt.cpu_model_extra_flags")
+    skip_cpu_compare_at_startup: bool = option("workarounds.skip_cpu_compare_at_startup")
+    skip_cpu_compare_on_dest: bool = option("workarounds.skip_cpu_compare_on_dest")
     vcpu_pin_set: str | None = option("DEFAULT.vcpu_pin_set")
     cpu_shared_set: str | None = option("compute.cpu_shared_set")
     hw_machine_type: tuple[str, ...] = option("libvirt.hw_machine_type", default=())

@@ -24,8 +24,8 @@ _EMULATED_MODEL: Final = "qemu64"
 _EMULATED_FLAGS: Final = ("ssse3", "sse4.1", "sse4.2", "popcnt", "-svm")
 
 
-def build_cpu_model(settings: LibvirtSettings) -> ET.Element:
-    """Return the <cpu> that all guests of a host have in common."""
+def build_cpu_model(settings: LibvirtSettings, model: str | None = None) -> ET.Element:
+    """Return the <cpu> that all guests of a host have in common. model: replaces the first of `cpu_models`."""
     mode, models, flags = settings.cpu_mode or "host-model", settings.cpu_models, settings.cpu_model_extra_flags
     if settings.emulated and settings.cpu_mode is None:
         mode, models, flags = "custom", (_EMULATED_MODEL,), (*_EMULATED_FLAGS, *flags)
@@ -33,14 +33,16 @@ def build_cpu_model(settings: LibvirtSettings) -> ET.Element:
         return ET.Element("cpu")
     cpu = ET.Element("cpu", mode=mode)
     if models:
-        add(cpu, "model", models[0], fallback="forbid")
+        add(cpu, "model", model or models[0], fallback="forbid")
     policies = {flag.lstrip("+-").lower(): "disable" if flag.startswith("-") else "require" for flag in flags}
     for name, policy in policies.items():
         add(cpu, "feature", policy=policy, name=name)
     return cpu
 
 
-def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cells: Sequence[CellFacts]) -> None:
+def add_cpus(
+    domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cells: Sequence[CellFacts], model: str | None = None
+) -> None:
     """Add the guest's CPU and memory elements to the domain. cells: the host's NUMA nodes."""
     claimed = load_guest(spec.numa_topology) if spec.numa_topology else None
     all_cpus = sum(cell.cpus for cell in cells)
@@ -48,7 +50,7 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
     unpinned = cpus.parse_option(settings.vcpu_pin_set, all_cpus) if settings.vcpu_pin_set else shared
     add(domain, "memory", spec.memory_mb, unit="MiB")
     add(domain, "vcpu", spec.vcpus, cpuset=cpus.format_mask(unpinned) if unpinned and not claimed else None)
-    domain.append(build_cpu_model(settings))
+    domain.append(build_cpu_model(settings, model))
     for row, count in zip(properties.TOPOLOGY, _choose_topology(spec, claimed), strict=True):
         put(domain, row.becomes, count)
     properties.apply([properties.ADDRESS_MODE], spec, domain)

@@ -29,6 +29,7 @@ def build_domain_xml(
     serial_port: int | None = None,
     cells: Sequence[CellFacts] = (),
     mounts: Mapping[str, Path] = {},
+    cpu_model: str | None = None,
 ) -> str:
     """Build the complete domain XML of a guest.
 
@@ -36,6 +37,7 @@ def build_domain_xml(
     serial_port: the TCP port of its serial console.
     cells: the host's NUMA nodes.
     mounts: the host's mount points of the guest's shares, by tag.
+    cpu_model: libvirt's spelling of the configured CPU model.
     """
     spec = record.spec
     domain = ET.Element("domain", type=host.settings.virt_type)
@@ -44,7 +46,7 @@ def build_domain_xml(
     add(domain, "title", "".join(filter(str.isprintable, spec.name)) or spec.uuid)
     add(domain, "metadata").extend([to_element(record), nova_metadata.to_element(spec)])
     devices = add(domain, "devices")
-    cpu.add_cpus(domain, host.settings, spec, cells)
+    cpu.add_cpus(domain, host.settings, spec, cells, cpu_model)
     machine.add_machine(domain, host, spec, drives)
     storage.add_disks(devices, host, spec, drives)
     devices.extend([build_interface(host, spec, vif) for vif in spec.vifs])

@@ -159,7 +159,10 @@ def build_xml(host: Hypervisor, record: Record, drives: Sequence[Drive], name: s
     """Return the XML of a guest's domain on this host."""
     mounts = {share.tag: shares.get_mount_point(host, share) for share in record.spec.shares}
     port, cells = consoles.find_free_serial_port(host), resources.get_cells(host)
-    xml = domain.build_domain_xml(host, record, drives, name=name, serial_port=port, cells=cells, mounts=mounts)
+    model = resources.get_cpu_model(host)
+    xml = domain.build_domain_xml(
+        host, record, drives, name=name, serial_port=port, cells=cells, mounts=mounts, cpu_model=model
+    )
     return dirty_tracking.apply_workaround(host, xml, record.spec.memory_mb)
 
 

@@ -19,11 +19,9 @@ from kilonova.conf.load import ConfigError
 from kilonova.core import ids
 from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.host import CellFacts, HostIdentity, HostState
-from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
-from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
 from kilonova.virt.libvirt.guest import keys
-from kilonova.virt.libvirt.host import compute_id, hardware, sysfs, traits
+from kilonova.virt.libvirt.host import compute_id, cpu_compatibility, hardware, sysfs, traits
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage.ceph import capacity
@@ -42,6 +40,7 @@ class _Machine:
     capabilities: frozenset[str]
     traits: Mapping[str, bool]
     encrypted_guests: Mapping[str, int]
+    cpu_model: str | None
 
 
 def get_identity(host: Hypervisor) -> HostIdentity:
@@ -57,6 +56,11 @@ def get_capabilities(host: Hypervisor) -> frozenset[str]:
 def get_cells(host: Hypervisor) -> tuple[CellFacts, ...]:
     """Return the NUMA nodes of the host."""
     return _inspect_machine(host).cells
+
+
+def get_cpu_model(host: Hypervisor) -> str | None:
+    """Return libvirt's spelling of the CPU model that `cpu_models` selects, or None without that option."""
+    return _inspect_machine(host).cpu_model
 
 
 def get_overhead_mb(host: Hypervisor) -> int:
@@ -111,6 +115,7 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
             "on a host without KVM, set virt_type = qemu."
         )
     domain_caps = ET.fromstring(connection.getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
+    cpu_compatibility.check_options(host, host_caps, domain_caps)
     _model, total_mb, vcpus, *_ = connection.getInfo()
     memory_mb = host.memory_mb or total_mb
     return _Machine(
@@ -119,8 +124,9 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
         memory_mb=memory_mb,
         cells=tuple(hardware.scale_cell(cell, memory_mb / total_mb) for cell in hardware.parse_cells(host_caps)),
         capabilities=traits.get_compute_traits(host.settings, domain_caps, connection.getVersion()),
-        traits=keys.get_traits(host) | traits.get_cpu_traits(_get_guest_cpu_flags(host, domain_caps)),
+        traits=keys.get_traits(host) | traits.get_cpu_traits(cpu_compatibility.list_guest_flags(host, domain_caps)),
         encrypted_guests=hardware.count_encrypted_guests(domain_caps, connection.getVersion()),
+        cpu_model=cpu_compatibility.find_model(host),
     )
 
 
@@ -138,19 +144,3 @@ def _build_identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any])
         supported_instances=tuple((arch, kind, "hvm") for arch in ("i686", ARCHITECTURE) for kind in kinds),
         booted_at=datetime.fromtimestamp(int(booted), UTC).replace(tzinfo=None).isoformat(),
     )
-
-
-def _get_guest_cpu_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
-    """Return the CPU flags that guests see: those of their CPU model, adjusted by host features and options."""
-    configured = build_cpu_model(host.settings)
-    like_host = configured.get("mode", "").startswith("host-")
-    layers = [*(domain_caps.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]
-    model = ET.Element("cpu")
-    add(model, "arch", ARCHITECTURE)
-    add(model, "model", name := layers[0].findtext("model", "qemu64"))
-    if name not in host.connection.get().getCPUModelNames(ARCHITECTURE):
-        raise ConfigError(f"[libvirt] cpu_models has {name}, which `virsh cpu-models {ARCHITECTURE}` does not list.")
-    expanded = host.connection.get().baselineCPU([to_text(model)], libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)
-    features = (feature for layer in (ET.fromstring(expanded), *layers) for feature in layer.iterfind("feature"))
-    policies = {feature.attrib["name"]: feature.get("policy") for feature in features}
-    return {flag for flag, policy in policies.items() if policy != "disable"}

@@ -22,6 +22,7 @@ from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import to_text
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle, passthrough, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
+from kilonova.virt.libvirt.host import cpu_compatibility
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import file_transfer, live_thread
@@ -54,9 +55,12 @@ def describe(host: Hypervisor, server: str) -> DriverData:
     """Return the source guest's local disks, machine type and CPU, for the destination to check."""
     xml, origin = domains.read_xml(_get_migratable_domain(host, server)), Origin.for_guest(host, server)
     cpu = next(map(to_text, xml.iterfind("cpu[model]")), None)
+    host_cpu = cpu_compatibility.describe_passthrough(host, xml)
+    if not host.settings.skip_cpu_compare_on_dest:  # a destination of an earlier release cannot skip the comparison
+        cpu = host_cpu or cpu
     machine = next(xml.iterfind("os/type")).attrib["machine"]
     disks = tuple(_list_local_disks(host.get_directory(server), xml))
-    description = Description(origin, disks, xml.attrib["type"], machine, cpu, xml.findtext("name"))
+    description = Description(origin, disks, xml.attrib["type"], machine, cpu, xml.findtext("name"), host_cpu)
     return file_transfer.encode(description, origin)
 
 
@@ -194,11 +198,9 @@ def _check_hardware(host: Hypervisor, source: Description) -> None:
     """Raise CannotMigrate unless this host's QEMU has the guest's machine type and all features of its CPU."""
     if source.virt_type != host.settings.virt_type:
         raise CannotMigrate(reason=f"the guest needs a host with virt_type {source.virt_type}")
-    connection, hypervisor = host.connection.get(), (None, None, source.machine, source.virt_type)
     with errors.translate(host.name, CannotMigrate):
-        connection.getDomainCapabilities(*hypervisor)
-        if source.cpu is not None:
-            connection.compareHypervisorCPU(*hypervisor, source.cpu, libvirt.VIR_CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
+        host.connection.get().getDomainCapabilities(None, None, source.machine, source.virt_type)
+    cpu_compatibility.check_incoming(host, source.host_cpu or source.cpu, source.machine)
 
 
 def _prepare_files(host: Hypervisor, server: str, source: Description) -> None:

@@ -40,8 +40,10 @@ class LocalDisk(msgspec.Struct, frozen=True):
 class Description(msgspec.Struct, frozen=True):
     """The details of a guest that the source host of a live migration sends to the destination.
 
-    cpu: the guest's <cpu> XML element, if the element names a CPU model.
+    cpu: the guest's <cpu> XML element, if the element names a CPU model. Else `host_cpu`, for destinations of
+        earlier releases, which read only this field.
     name: the name of its domain. Earlier releases do not send it, and cannot rename a domain that they migrate.
+    host_cpu: with host-passthrough, the CPU that the source gives to guests. Earlier releases do not send it.
     """
 
     origin: Origin
@@ -50,6 +52,7 @@ class Description(msgspec.Struct, frozen=True):
     machine: str
     cpu: str | None
     name: str | None = None
+    host_cpu: str | None = None
 
 
 class Destination(msgspec.Struct, frozen=True):
