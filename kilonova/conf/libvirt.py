@@ -73,8 +73,8 @@ OPTS = (
     cfg.ListOpt(
         "disk_cachemodes", default=[],
         item_type=types.String(regex=r"^(file|block|network)=(default|none|writethrough|writeback|directsync|unsafe)$"),
-        help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM."
-        " Multiattach volumes always have none.",
+        help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM"
+        " or on a file system without O_DIRECT. Multiattach volumes always have none.",
     ),
     cfg.BoolOpt("volume_use_multipath", default=False, help="Use multipath for iSCSI, FC and NVMe volumes."),
     cfg.IntOpt("num_volume_scan_tries", default=5, help="Number of times os-brick scans for a volume's device."),

@@ -1,6 +1,7 @@
 """Builds the XML of a guest's domain, and of hot-plugged disks and interfaces.
 
-These functions read no files and do not call libvirt. They raise GuestAborted for a guest that no host can build.
+These functions do not call libvirt, and touch files only to probe for O_DIRECT. They raise GuestAborted for a guest
+that no host can build.
 """
 
 from __future__ import annotations

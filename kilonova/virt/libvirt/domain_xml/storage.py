@@ -10,7 +10,7 @@ from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
-from kilonova.virt.driver import GuestAborted
+from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.domain_xml.machine import DIRECT_BOOT, choose_machine_type, get_default_cdrom_bus, is_q35
@@ -18,6 +18,9 @@ from kilonova.virt.libvirt.guest.domains import USER_ALIAS_PREFIX
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import lookup
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
+
+BUFFERED_MODES: Final = {"none": "writeback", "directsync": "writethrough"}
+"""For each cache mode that needs O_DIRECT, the mode without it that looks the same to the guest."""
 
 _PREFIXES: Final = {"virtio": "vd", "scsi": "sd", "sata": "sd", "usb": "sd", "ide": "hd", "fdc": "fd"}
 _MAX_SLOTS: Final = {"ide": 4, "fdc": 2}
@@ -59,17 +62,17 @@ def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
 def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
     """Build a <disk> element whose target name is not in `taken`.
 
-    Raises GuestAborted if its bus has no free slot, or does not suit its device type.
+    Raises GuestAborted if its bus has no free slot, or does not suit its device type, and GuestFailed if its file
+    system lacks O_DIRECT and its cache mode needs that.
     """
     device = _choose_device(spec, drive)
     settings, bus = host.settings, _choose_bus(host, spec, drive, device)
     slot = _find_free_slot(drive, bus, taken)
     element = ET.Element("disk", type=drive.type, device=device)
-    cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # caches are per host
-    cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
+    cache = _choose_cache_mode(host, drive)
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
     if drive.native_io:
-        put(element, "driver/@io", "native" if cache in ("none", "directsync") else "threads")
+        put(element, "driver/@io", "native" if cache in BUFFERED_MODES else "threads")
     _add_source(element, drive)
     add(element, "target", dev=_PREFIXES[bus] + _LETTERS[slot], bus=bus)
     if bus == "scsi" and properties.SCSI_MODEL.get_value(spec) in (None, _VIRTIO_SCSI):
@@ -89,6 +92,17 @@ def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collectio
     elif spec.strict:
         _add_volume_tuning(element, drive.disk.connection_data)
     return element
+
+
+def _choose_cache_mode(host: Hypervisor, drive: Drive) -> str:
+    required = "none" if drive.shareable else lookup(host.settings.disk_cachemodes, drive.type)  # caches are per host
+    cache = required or ("writeback" if host.settings.emulated and drive.type == "file" else "none")
+    if cache not in BUFFERED_MODES or drive.type != "file" or not host.lacks_direct_io(Path(drive.source)):
+        return cache
+    if required:
+        cause = "a multiattach volume" if drive.shareable else f"[libvirt] disk_cachemodes = file={required}"
+        raise GuestFailed(reason=f"{cause} needs O_DIRECT, which the disk's file system lacks")
+    return BUFFERED_MODES[cache]
 
 
 def _add_volume_tuning(element: ET.Element, data: Mapping[str, Any]) -> None:

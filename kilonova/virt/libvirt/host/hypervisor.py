@@ -5,11 +5,13 @@ from __future__ import annotations
 import logging
 import subprocess
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from kilonova.bus.consoles import ConsoleKind
+from kilonova.disk_images import direct_io
 from kilonova.virt.driver import Sources
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.network.settings import OsVifSettings
@@ -71,6 +73,14 @@ class Hypervisor:
         if self.settings.report_only:
             LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
         return not self.settings.report_only
+
+    def lacks_direct_io(self, path: Path) -> bool:
+        """Return whether a disk file or a guest's directory is known to be on a file system without O_DIRECT."""
+        is_local = path.is_relative_to(self.instances_path)  # it may not exist yet, or belong to QEMU's user
+        for probed in (path, self.instances_path) if is_local else (path,):
+            with suppress(OSError):
+                return not direct_io.is_supported(probed)
+        return False
 
     def get_tap_name(self, port: str) -> str:
         """Return the name of a port's tap device. The network service matches it by the prefix of the port id."""

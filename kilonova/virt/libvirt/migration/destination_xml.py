@@ -5,12 +5,14 @@ Guest-visible hardware must not change. Host-specific elements come from the dom
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from copy import deepcopy
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from kilonova.virt.libvirt.domain_xml.storage import BUFFERED_MODES
 from kilonova.virt.libvirt.guest import passthrough
 from kilonova.virt.libvirt.guest.domains import get_volume_id
 from kilonova.virt.live_migration import CannotMigrate
@@ -51,8 +53,12 @@ _DEVICES: Final = (
 )
 
 
-def rewrite(running: str, offered: str, directory: str, new_directory: str) -> str:
+def rewrite(
+    running: str, offered: str, directory: str, new_directory: str, without_direct_io: Collection[str] = ()
+) -> str:
     """Return the running domain's XML with the host-specific parts of the destination's XML, `offered`.
+
+    without_direct_io: the destination's files and directories that lack O_DIRECT.
 
     Raises CannotMigrate if `offered` lacks one of the guest's devices.
     """
@@ -73,7 +79,20 @@ def rewrite(running: str, offered: str, directory: str, new_directory: str) -> s
                 raise CannotMigrate(reason=f"only one host uses vhost-user for the {kind.name} {kind.get_key(device)}")
             device.attrib = dict(offered_device.attrib)
             _replace_children(device, offered_device, kind.of_host)
+    for disk in domain.iterfind("devices/disk"):
+        for source in disk.iterfind("source[@file]"):
+            if any(map(Path(source.attrib["file"]).is_relative_to, without_direct_io)):
+                _use_page_cache(disk)
     return ET.tostring(domain, encoding="unicode")
+
+
+def _use_page_cache(disk: ET.Element) -> None:
+    if disk.find("shareable") is not None:
+        raise CannotMigrate(reason="the destination lacks O_DIRECT for a multiattach volume")
+    for driver in disk.iterfind("driver[@cache]"):
+        driver.set("cache", BUFFERED_MODES.get(driver.attrib["cache"], driver.attrib["cache"]))
+    for driver in disk.iterfind("driver[@io='native']"):
+        driver.set("io", "threads")
 
 
 def _get_page_sizes(domain: ET.Element) -> list[dict[str, str]]:

@@ -87,6 +87,7 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
         _prepare_files(host, server, source)
     name = source.name or domains.format_uuid_name(server)
     domain = lifecycle.define_domain(host, Record.from_spec(guest), lifecycle.connect(host, guest), name)
+    paths = (directory.path, *domains.get_disk_files(domains.read_xml(domain)))
     destination = Destination(
         host=host.name,
         uri=host.peer_uri,
@@ -96,6 +97,7 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
         shared=shared,
         copied=() if shared else source.disks,
         domain=domain.XMLDesc(),
+        without_direct_io=tuple(str(path) for path in paths if host.lacks_direct_io(path)),
     )
     return dict(msgspec.to_builtins(destination))
 

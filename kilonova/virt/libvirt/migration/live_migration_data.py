@@ -62,6 +62,7 @@ class Destination(msgspec.Struct, frozen=True):
     shared: whether the destination can see the source's disks.
     copied: the disks that must be copied.
     domain: the guest's domain XML with the destination's tap devices, volumes, consoles and CPUs.
+    without_direct_io: those of `directory` and the volumes' files that lack O_DIRECT. Earlier releases send none.
     """
 
     host: str
@@ -72,6 +73,7 @@ class Destination(msgspec.Struct, frozen=True):
     shared: bool
     copied: tuple[LocalDisk, ...]
     domain: str
+    without_direct_io: tuple[str, ...] = ()
 
 
 class IncomingState(msgspec.Struct, frozen=True, tag="incoming"):

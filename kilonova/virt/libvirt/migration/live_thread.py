@@ -25,7 +25,7 @@ LOG = logging.getLogger(__name__)
 def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, Any]:
     """Build the parameters of `migrateToURI3`. Raises CannotMigrate if the destination lacks a device."""
     running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.get_directory(domain.UUIDString())
-    xml = destination_xml.rewrite(running, to.domain, str(directory.path), to.directory)
+    xml = destination_xml.rewrite(running, to.domain, str(directory.path), to.directory, to.without_direct_io)
     persistent, name = ET.fromstring(xml), ET.fromstring(to.domain).findtext("name")
     renamed = name != persistent.findtext("name")  # by an earlier release, or because the name is taken there
     put(persistent, "name", name)
