@@ -46,7 +46,7 @@ def test_connections_to_shared_targets_take_turns(host, monkeypatch, shared, man
     for backend in backends:
         connection = {"driver_volume_type": "LOCAL", "shared_targets": shared, "service_uuid": backend}
         disk = Disk(volume_id=ids.new_uuid(), connection=connection)
-        threads.append(threading.Thread(target=os_brick_volumes.connect, args=(host, ids.new_uuid(), disk)))
+        threads.append(threading.Thread(target=os_brick_volumes.connect, args=(host, disk)))
         threads[-1].start()
     for thread in threads:
         thread.join()

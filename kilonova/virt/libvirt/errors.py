@@ -51,6 +51,20 @@ def ignore(*codes: int) -> Iterator[None]:
             raise
 
 
+@contextmanager
+def log_cleanup_failure(what: str) -> Iterator[None]:
+    """Log a failure of the block instead of raising it, so that it does not replace the error that caused a cleanup.
+
+    A lost connection to libvirt is raised, because the agent then repeats the whole command.
+    """
+    try:
+        yield
+    except (libvirt.libvirtError, OSError, subprocess.SubprocessError, KilonovaError) as error:
+        if is_connection_lost(error):
+            raise
+        LOG.error("%s could not be cleaned up: %s %s", what, error, getattr(error, "stderr", None) or "")
+
+
 def is_connection_lost(error: Any) -> bool:
     """Return whether the error means that libvirtd died or hung. The call may still have taken effect."""
     if not isinstance(error, libvirt.libvirtError):

@@ -26,7 +26,14 @@ from kilonova.virt.libvirt.host import sysfs
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.virt.libvirt.storage import disk_backends, os_brick_volumes, volume_encryption, volumes
+from kilonova.virt.libvirt.storage import (
+    block_volumes,
+    device_links,
+    disk_backends,
+    os_brick_volumes,
+    volume_encryption,
+    volumes,
+)
 from kilonova.virt.libvirt.storage.ceph import cluster
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.guests.nova_domains import cases
@@ -120,9 +127,12 @@ def _connect(host, disk):
         patch.object(
             os_brick_volumes,
             "_open_connector",
-            lambda *_: nullcontext(Mock(connect_volume=lambda data: {"path": data["device_path"]})),
+            lambda *_: nullcontext(Mock(connect_volume=lambda _: {"path": disk.connection_data["device_path"]})),
         ),
-        patch.object(os_brick_volumes, "_get_reference", MagicMock()),
+        patch.object(
+            block_volumes, "block_connections", Mock(find=lambda *_: None, list_sharing=lambda *_: [], lock=MagicMock())
+        ),
+        patch.object(device_links, "identify", return_value=""),
         patch.object(volume_encryption, "define_secret", return_value=cases.SECRET),
     ):
         return volumes.connect(host, cases.SERVER, disk)

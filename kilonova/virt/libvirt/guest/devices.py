@@ -38,7 +38,10 @@ def attach(host: Hypervisor, server: str, device: Device) -> None:
             _add(domain, device, _connect(host, domain, device))
     except (GuestUnharmed, GuestFailed, GuestAborted):
         if _find(domain, device) is None:
-            _clean_up(host, domain, device)
+            with errors.log_cleanup_failure(f"The device that guest {server} did not get"):
+                _clean_up(host, domain, device)
+            if _find(domain, device, inactive=True) is None:  # a connection that is left ends with the guest's run
+                _update_record(domain, device, present=False)
         raise
 
 
@@ -100,9 +103,9 @@ def _clean_up(host: Hypervisor, domain: Domain, device: Device) -> None:
         domain.detachDeviceFlags(defined, libvirt.VIR_DOMAIN_AFFECT_CONFIG)
     spec = domains.read_record(domain).spec
     if isinstance(device, Disk):
-        known = (disk for disk in (device, *spec.disks) if disk.volume_id == device.volume_id and disk.connection)
-        if (disk := next(known, None)) is not None:
-            volumes.disconnect(host, spec.uuid, disk)
+        for disk in (device, *spec.disks):  # their connections may differ
+            if disk.volume_id == device.volume_id:
+                volumes.disconnect(host, spec.uuid, disk)
     else:
         interfaces.unplug_guest(host, spec.uuid, spec.vifs, keep=[vif for vif in spec.vifs if vif.id != device.id])
     _update_record(domain, device, present=False)

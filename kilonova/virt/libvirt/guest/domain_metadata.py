@@ -71,12 +71,13 @@ def _strip_secrets(spec: GuestSpec) -> GuestSpec:
         user_data=None,
         key_data=None,
         metadata={},
-        disks=tuple(replace(disk, connection=_strip_secret_keys(disk.connection)) for disk in spec.disks),
+        disks=tuple(replace(disk, connection=strip_secret_keys(disk.connection)) for disk in spec.disks),
         shares=tuple(replace(share, key=None) for share in spec.shares),
     )
 
 
-def _strip_secret_keys(value: Any) -> Any:
+def strip_secret_keys(value: Any) -> Any:
+    """Return the parameters of a volume's connection without passwords and keys."""
     if isinstance(value, dict):
-        return {key: _strip_secret_keys(inner) for key, inner in value.items() if not _SECRET.search(key)}
-    return [_strip_secret_keys(inner) for inner in value] if isinstance(value, list) else value
+        return {key: strip_secret_keys(inner) for key, inner in value.items() if not _SECRET.search(key)}
+    return [strip_secret_keys(inner) for inner in value] if isinstance(value, list) else value

@@ -8,9 +8,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC
 from typing import Final
 
-from kilonova.core import states
+from kilonova.core import clock, states
 from kilonova.core.image_properties import get_value, is_true
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
@@ -36,6 +37,18 @@ def set_password(host: Hypervisor, server: str, password: str) -> None:
 def quiesce(host: Hypervisor, server: str, on: bool) -> None:
     """Freeze the guest's file systems if `on`, else thaw them."""
     (_freeze if on else _thaw)(domains.get(host, server))
+
+
+def set_clock(domain: Domain) -> None:
+    """Give a guest the host's time after it has not run for a while, if it has a guest agent. Failures are logged."""
+    if domains.read_xml(domain).find(_CHANNEL) is None:
+        return
+    seconds, fraction = divmod(clock.utcnow().replace(tzinfo=UTC).timestamp(), 1)
+    try:
+        with _use_agent(domain):
+            domain.setTime({"seconds": int(seconds), "nseconds": int(fraction * 1e9)})
+    except GuestUnharmed as error:
+        LOG.info("The clock of guest %s is not set: %s", domain.UUIDString(), error.text)
 
 
 @contextmanager

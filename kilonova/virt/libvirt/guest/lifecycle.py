@@ -20,10 +20,10 @@ from msgspec.structs import replace
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.core import states
 from kilonova.core.errors import TryAgain
-from kilonova.virt.driver import GuestFailed, GuestState, Keep
+from kilonova.virt.driver import GuestFailed, GuestState, GuestUnharmed, Keep
 from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
-from kilonova.virt.libvirt.guest import consoles, domains, nova_definitions, tpm_encryption
+from kilonova.virt.libvirt.guest import consoles, device_paths, domains, nova_definitions, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import mediated_devices, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -175,14 +175,16 @@ def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
 
 
 def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestState:
-    """Plug the ports of a stopped or suspended domain, and start it.
+    """Reconnect the devices and ports of a stopped or suspended domain, and start it. Every guest starts here.
 
-    If the domain dies right after the start, the `events` module reports that.
+    Raises GuestUnharmed if a suspended guest cannot get one of its devices. If the domain dies right after the start,
+    the `events` module reports that.
     """
     with _get_lock(host, domain.UUIDString()):
         spec = domains.read_record(domain).spec
         if not domain.isActive():
             nova_definitions.convert(host, domain)
+            _refresh_paths(host, domain)
             for vif in spec.vifs:
                 interfaces.plug(host, spec, vif)
             tpm.restore(host, spec.uuid)
@@ -205,9 +207,9 @@ def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
             domains.stop(domain)
             nova_definitions.convert(host, domain)
         interfaces.unplug_guest(host, server, spec.vifs if spec else ())
-        connected = {disk.volume_id: disk for disk in (*(spec.disks if spec else ()), *disks) if disk.connection}
-        for disk in connected.values():
+        for disk in (*(spec.disks if spec else ()), *disks):
             volumes.disconnect(host, server, disk)
+        volumes.disconnect_others(host, server, keep=())
         consoles.delete_sockets(host, server)
         if keep_tpm:
             tpm.save(host, server)
@@ -216,6 +218,16 @@ def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         as_root.delete_tpm(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
+
+
+def _refresh_paths(host: Hypervisor, domain: Domain) -> None:
+    try:
+        with errors.translate(domain.UUIDString()):
+            device_paths.refresh(host, domain)
+    except GuestFailed as error:
+        if domain.hasManagedSaveImage():  # it keeps its memory, and can be resumed once its storage is back
+            raise GuestUnharmed(reason=error.details["reason"]) from error
+        raise
 
 
 def _delete_logs(host: Hypervisor, name: str) -> None:
@@ -229,6 +241,7 @@ def _reject_foreign_domain(host: Hypervisor, server: str) -> None:
 
 
 def _connect_volumes(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    volumes.disconnect_others(host, spec.uuid, keep=spec.disks)
     return [volumes.connect(host, spec.uuid, disk) for disk in spec.disks if disk.source == "volume"]
 
 
@@ -241,20 +254,18 @@ def _roll_back_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> It
         yield
     except Exception as error:
         if new and not isinstance(error, TryAgain) and not errors.is_connection_lost(error):
-            tear_down(host, spec.uuid, spec.disks, keep_tpm=bool(files))
-            if owner != host.name:
-                try:
+            with errors.log_cleanup_failure(f"Guest {spec.uuid}"):  # the directory stays, so that `remove` tries again
+                tear_down(host, spec.uuid, spec.disks, keep_tpm=bool(files))
+                if owner != host.name:
                     ownership.release(host, directory, delete=not spec.kept_pool)
-                except OSError:  # the directory stays, so that `remove` tries again
-                    raise error from None
-            if directory.path / guest_files.TPM_KEY not in files:
-                tpm_encryption.delete_key(host, directory, only_new=True)
-            for path in directory.list_files() - files - {directory.tpm}:
-                guest_files.delete(path)
-            if not directory.list_files():
-                directory.delete()
-            elif owner is not None:
-                directory.claim(owner)
+                if directory.path / guest_files.TPM_KEY not in files:
+                    tpm_encryption.delete_key(host, directory, only_new=True)
+                for path in directory.list_files() - files - {directory.tpm}:
+                    guest_files.delete(path)
+                if not directory.list_files():
+                    directory.delete()
+                elif owner is not None:
+                    directory.claim(owner)
         raise
 
 

@@ -17,6 +17,7 @@ from kilonova.virt.driver import GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import to_text
 from kilonova.virt.libvirt.guest import domain_metadata, domains
+from kilonova.virt.libvirt.host import sysfs
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.network import bindings, sr_iov
@@ -41,6 +42,22 @@ def check_migratable(domain: Domain) -> None:
         raise CannotMigrate(reason="the guest has PCI devices of its host")
     if of_ports and domains.get_power_state(domain) != states.RUNNING:
         raise CannotMigrate(reason="a paused guest cannot release its SR-IOV ports")
+
+
+def check_models(spec: GuestSpec) -> None:
+    """Raise GuestFailed if another kind of device has one of the guest's PCI addresses, which a reboot can change."""
+    of_aliases = [wanted for request in spec.pci_requests if not request.requester for wanted in request.specs]
+    expected = dict.fromkeys(spec.pci_devices, of_aliases)
+    for vif in spec.vifs:
+        vendor, _, product = str(vif.profile.get("pci_vendor_info") or "").partition(":")
+        if vif.pci_slot and product:
+            expected[vif.pci_slot] = [{"vendor_id": vendor, "product_id": product}]
+    for device in sysfs.list_pci_devices() if expected else ():
+        actual = {"vendor_id": device.vendor_id, "product_id": device.product_id}
+        models = expected.get(device.address) or [{}]
+        if not any(all(model.get(key, value).lower() == value for key, value in actual.items()) for model in models):
+            LOG.error("Guest %s has the PCI address %s, which now is that of %s", spec.uuid, device.address, actual)
+            raise GuestFailed(reason="another device has the address of one of its PCI devices; migrate the server")
 
 
 def detach_ports(domain: Domain) -> None:

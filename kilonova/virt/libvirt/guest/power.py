@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotRunning, GuestState, GuestUnharmed, PowerTarget
 from kilonova.virt.guest_specs import get_shutdown_timeout
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains, lifecycle, passthrough
+from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle, passthrough
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
-from kilonova.virt.libvirt.storage import volumes
 from kilonova.virt.libvirt.storage.ceph import ownership
 
 _POWER_BUTTON_INTERVAL: Final = 2.0  # seconds: a guest that is still booting does not notice its power button
@@ -82,8 +80,8 @@ def _is_changed_by_command(now: Domain, before: Domain) -> bool:
 def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
     if domains.get_power_state(domain) == states.CRASHED:
         domains.stop(domain)
+    has_waited = domains.get_power_state(domain) in (states.POWER_PAUSED, states.POWER_SUSPENDED)
     if not domain.isActive():
-        _reconnect_volumes(host, domain)
         lifecycle.launch(host, domain)
     now, _reason = domain.state()
     if now == libvirt.VIR_DOMAIN_PAUSED:
@@ -91,17 +89,9 @@ def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
     elif now == libvirt.VIR_DOMAIN_PMSUSPENDED:
         domain.pMWakeup()
     passthrough.restore(host, domain)
+    if has_waited:
+        guest_agent.set_clock(domain)
     return states.RUNNING
-
-
-def _reconnect_volumes(host: Hypervisor, domain: Domain) -> None:
-    """Reconnect the volumes whose devices are missing, as they are after a reboot of the host."""
-    spec, defined = domains.read_record(domain).spec, domains.read_xml(domain)
-    for disk in spec.disks:
-        element = domains.find_volume(defined, disk.volume_id)
-        for source in () if element is None else element.iterfind("source"):
-            if (path := source.get("dev") or source.get("file")) and not Path(path).exists():
-                volumes.connect(host, spec.uuid, disk)
 
 
 def _pause(_host: Hypervisor, domain: Domain, _timeout: int) -> int:

@@ -12,7 +12,7 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.errors import translate
-from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -79,9 +79,8 @@ def resume(host: Hypervisor, note: Path) -> None:
         try:
             domain = domains.get(host, server)
             domains.wait_until(partial(_is_idle, domain), _SAVE_TIMEOUT)
-            if not domain.isActive():
-                lifecycle.connect(host, domains.read_record(domain).spec)
-                domain.create()
+            lifecycle.launch(host, domain)
+            guest_agent.set_clock(domain)
         except Exception:
             LOG.exception("The guest of server %s could not be resumed", server)
     note.unlink(missing_ok=True)

@@ -6,10 +6,10 @@ import logging
 
 from kilonova.core import ids
 from kilonova.disk_images import files
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import device_paths, domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import interfaces
-from kilonova.virt.libvirt.storage import guest_files
+from kilonova.virt.libvirt.storage import guest_files, shared_connections, volumes
 
 LOG = logging.getLogger(__name__)
 
@@ -20,6 +20,7 @@ def sweep(host: Hypervisor) -> None:
         for path in files.list_matching(directory.path, f"*{files.PARTIAL}") if directory.owner == host.name else ():
             if host.may_clean(f"The half-written file {path}"):
                 guest_files.delete(path)
+    _convert_block_references(host)
     taps, in_use = interfaces.list_taps(host), interfaces.list_links_with_carrier(host)
     for server in {server for server, _ in taps.values()}:
         if domains.find(host, server) is not None:
@@ -29,6 +30,15 @@ def sweep(host: Hypervisor) -> None:
         elif host.may_clean(f"Each tap of guest {server}, which has no domain,"):
             LOG.warning("The taps of guest %s on %s are deleted: it has no domain", server, host.name)
             interfaces.unplug_guest(host, server, ())
+
+
+def _convert_block_references(host: Hypervisor) -> None:
+    """Record the LUNs that release 0.2.0 or earlier has connected, so that no other volume's cleanup ends them."""
+    references = shared_connections.list_references(host, "*", "*")
+    for server in {reference.marker.name.partition(".")[0] for reference in references if not reference.is_mount}:
+        if (domain := domains.find(host, server)) is not None:
+            disks = domains.read_record(domain).spec.disks
+            device_paths.adopt_volumes(host, domain, filter(volumes.is_block_volume, disks))
 
 
 def list_servers_with_files(host: Hypervisor) -> set[str]:

@@ -22,7 +22,7 @@ from kilonova.core.errors import Conflict
 from kilonova.core.pci.mdev import MediatedDevice
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.guest import device_paths, domains, lifecycle
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import compute_id, nova_domains
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
@@ -30,7 +30,7 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain
 from kilonova.virt.libvirt.network import interfaces, os_vif_ports
 from kilonova.virt.libvirt.nova import inspection
-from kilonova.virt.libvirt.storage import disks, image_cache, image_cache_records, shared_connections, volumes
+from kilonova.virt.libvirt.storage import block_connections, disks, image_cache, image_cache_records, shared_connections
 from kilonova.virt.libvirt.storage.ceph import ownership
 from kilonova.virt.libvirt.storage.guest_files import QCOW2
 
@@ -95,8 +95,10 @@ def forget_connections(host: Hypervisor, keep: Collection[str] = ()) -> None:
             os_vif_ports.delete_record(host, tap)
     for reference in shared_connections.list_references(host, "*", "*"):
         if reference.marker.name.partition(".")[0] not in keep:
-            with reference.release():
-                pass
+            reference.forget()
+    for connection in block_connections.list_all(host):
+        if connection.server not in keep:
+            block_connections.delete(host, connection)
 
 
 def _refuse(host: Hypervisor, reasons: list[str]) -> None:
@@ -177,8 +179,5 @@ def _adopt_guest(host: Hypervisor, domain: Domain, spec: GuestSpec) -> None:
             image_cache_records.add(host, base, image)
     for vif in spec.vifs:
         interfaces.adopt(host, spec.uuid, vif)
-    for disk in spec.disks:
-        if disk.connection and (element := domains.find_volume(xml, disk.volume_id)) is not None:
-            source = next(element.iterfind("source"))
-            volumes.adopt(host, spec.uuid, disk, source.get("dev") or source.get("file") or "")
+    device_paths.adopt_volumes(host, domain, spec.disks)
     domains.set_record(domain, Record.from_spec(spec))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -61,10 +62,24 @@ def inspect_host(host: Hypervisor) -> tuple[int, list[HostObstacle]]:
     with errors.translate(host.name):
         found = [domain for domain, _ in nova_domains.list_domains(host)]
         obstacles = [HostObstacle(describe(domain), *row) for domain in found for row in find_obstacles(host, domain)]
+        obstacles += _find_confused_volumes(found)
     if host.node_uuid is None:
         remedy = "Set state_path as for nova-compute."
         obstacles.append(HostObstacle(f"host {host.name}", "It has no file compute_id in state_path.", remedy))
     return len(found), obstacles
+
+
+def _find_confused_volumes(found: list[Domain]) -> Iterator[HostObstacle]:
+    """Yield the active guests that have one block device for different volumes, as Nova's resume can leave them."""
+    users: dict[str, list[tuple[Domain, str | None]]] = {}
+    for domain in found:
+        for disk in domains.read_xml(domain).iterfind("devices/disk/source[@dev]/..") if domain.isActive() else ():
+            device = os.path.realpath(next(disk.iterfind("source")).attrib["dev"])
+            users.setdefault(device, []).append((domain, domains.get_volume_id(disk)))
+    for device, rows in users.items():
+        for domain, volume in rows if len({volume for _, volume in rows}) > 1 else ():
+            problem = f"Its volume {volume} is {device}, which a guest also has for another volume."
+            yield HostObstacle(describe(domain), problem, "Hard-reboot its server, and check the data of the volumes.")
 
 
 def find_obstacles(host: Hypervisor, domain: Domain) -> Iterator[tuple[str, str]]:

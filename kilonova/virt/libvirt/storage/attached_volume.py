@@ -5,6 +5,7 @@ The XML is read because the guest spec stored in the domain's metadata may be st
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ from kilonova.bus.guest import Disk
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml import domain
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import device_paths, domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
@@ -48,6 +49,10 @@ class AttachedVolume:
     def format(self) -> str:
         """The volume's disk format, such as raw or qcow2."""
         return self._get_attributes("driver")["type"]
+
+    def has_source(self, drive: Drive) -> bool:
+        """Return whether the guest uses `drive` for this volume. It may do so under another name."""
+        return os.path.realpath(self.source) == os.path.realpath(drive.source)
 
     def build_xml(self, drive: Drive) -> str:
         """Build the <disk> XML for attaching `drive` to this guest in place of this volume."""
@@ -94,7 +99,8 @@ class AttachedVolume:
 def open_attached_volume(host: Hypervisor, server: str, volume: str | None) -> Iterator[AttachedVolume]:
     """Yield a guest's attached volume, and translate errors in the block to GuestUnharmed.
 
-    Raises GuestNotFound, or GuestUnharmed if the volume is not attached.
+    The volume of an inactive guest is reconnected first, so that its source is its own. Raises GuestNotFound, or
+    GuestUnharmed if the volume is not attached.
     """
     domain = domains.get(host, server)
     with errors.translate(server, GuestUnharmed):
@@ -108,6 +114,8 @@ def open_attached_volume(host: Hypervisor, server: str, volume: str | None) -> I
         )
         if disk is None:
             raise _build_not_attached_error(volume)
+        if disk.connection and not domain.isActive():
+            device_paths.refresh_volume(host, domain, disk)
         yield AttachedVolume(host, domain, disk)
 
 

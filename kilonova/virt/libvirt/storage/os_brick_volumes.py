@@ -6,7 +6,6 @@ os-brick is optional, and takes a second and 40 MB to import. So it is imported 
 from __future__ import annotations
 
 import importlib.util
-import json
 import logging
 import os
 from collections.abc import Iterator
@@ -18,14 +17,13 @@ from typing import Any, Final
 from kilonova.bus.guest import Disk
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
-from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
 LOG = logging.getLogger(__name__)
 
 _ROOT_HELPER: Final = "sudo -n"
 _LUKS_OPTIONS: Final = ("cipher", "key_size")
-_ADDRESS: Final = ("target_iqn", "target_wwn", "target_lun", "target_nqn", "nqn", "vol_uuid", "device_path")
-"""The connection fields that distinguish a migrated volume's old location from its new one."""
+_NVME: Final = ("nvme", "nvmeof")
+_FOUND_BY_ADDRESS: Final = ("iscsi", "iser", "fibre_channel", *_NVME)
 
 
 def get_connector_properties(host: Hypervisor, address: str | None) -> dict[str, Any]:
@@ -40,34 +38,36 @@ def get_connector_properties(host: Hypervisor, address: str | None) -> dict[str,
         return dict(library.get_connector_properties(_ROOT_HELPER, address, *multipath, host.name))
 
 
-def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
-    """Log in to the volume's target and find its device. Raises OSError."""
-    use = _get_reference(host, server, disk)
-    with _open_connector(host, disk) as connector, use.acquire():
-        device = connector.connect_volume(dict(disk.connection_data))
-        use.details_file.write_text(json.dumps(device, default=str))
-    return Drive("volume", device["path"], type="block")
-
-
-def adopt(host: Hypervisor, server: str, disk: Disk, path: str) -> None:
-    """Record a device that nova-compute has connected."""
-    _get_reference(host, server, disk).record(json.dumps({"path": path}))
-
-
-def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
-    """Flush and remove the device, unless another guest uses it. Raises OSError."""
-    use = _get_reference(host, server, disk)
-    with use.release() as last:
-        if last:
-            with _open_connector(host, disk) as connector:
-                # Without force a device may stay, and later show the volume of another project (CVE-2023-2088).
-                connector.disconnect_volume(_get_connection_data(disk, use), _read_device_info(use), force=True)
-
-
-def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
-    """Make the kernel reread the size of the volume's device. Raises OSError."""
+def connect(host: Hypervisor, disk: Disk) -> dict[str, Any]:
+    """Log in to the volume's target, and return the description of its device, with the `path`. Raises OSError."""
     with _open_connector(host, disk) as connector:
-        connector.extend_volume(_get_connection_data(disk, _get_reference(host, server, disk)))
+        return dict(connector.connect_volume(_get_connection_data(disk, None)))
+
+
+def disconnect(host: Hypervisor, disk: Disk, device: dict[str, Any] | None) -> None:
+    """Flush and remove the volume's device. device: the result of `connect`, if it still holds. Raises OSError."""
+    with _open_connector(host, disk) as connector:
+        if device is None and disk.connection_type in _NVME:  # without a path, os-brick would stay connected
+            from os_brick.initiator.connectors.nvmeof import NVMeOFConnProps
+
+            paths = connector.get_volume_paths(NVMeOFConnProps(_get_connection_data(disk, None), find_controllers=True))
+            device = {"path": paths[0]} if paths else None
+        # Without force a device may stay, and later show the volume of another project (CVE-2023-2088).
+        connector.disconnect_volume(_get_connection_data(disk, device), device, force=True)
+
+
+def rescan(host: Hypervisor, disk: Disk, device: dict[str, Any] | None) -> None:
+    """Make the kernel reread the size of the volume's device. device: as for `disconnect`. Raises OSError."""
+    with _open_connector(host, disk) as connector:
+        connector.extend_volume(_get_connection_data(disk, device))
+
+
+def run_as_root(host: Hypervisor, *argv: str) -> None:
+    """Run a program with the privileges of os-brick. Raises OSError."""
+    with _use_os_brick(host):
+        from os_brick.privileged.rootwrap import execute
+
+        execute(*argv, run_as_root=True)
 
 
 def format_luks(host: Hypervisor, drive: Drive, parameters: dict[str, Any], passphrase: str) -> None:
@@ -86,22 +86,14 @@ def format_luks(host: Hypervisor, drive: Drive, parameters: dict[str, Any], pass
             execute(*command, process_input=passphrase, run_as_root=True)
 
 
-def _get_reference(host: Hypervisor, server: str, disk: Disk) -> ConnectionReference:
-    address = [disk.connection_type, disk.volume_id, *map(disk.connection_data.get, _ADDRESS)]
-    return ConnectionReference.for_device(host, json.dumps(address), server, str(disk.volume_id))
-
-
-def _read_device_info(use: ConnectionReference) -> dict[str, Any] | None:
-    """Return the stored result of os-brick's `connect_volume`, or None if that call did not finish."""
-    try:
-        return dict(json.loads(use.details_file.read_text()))
-    except (FileNotFoundError, ValueError):
-        return None
-
-
-def _get_connection_data(disk: Disk, use: ConnectionReference) -> dict[str, Any]:
-    device = _read_device_info(use)
-    return disk.connection_data | ({"device_path": device["path"]} if device else {})
+def _get_connection_data(disk: Disk, device: dict[str, Any] | None) -> dict[str, Any]:
+    data = dict(disk.connection_data)
+    if disk.connection_type in _FOUND_BY_ADDRESS:
+        data.pop("device_path", None)  # Nova has stored the name that the device once had
+    for prefix in ("", "discovery_"):  # a domain's record has no password, but open-iscsi has stored it
+        if f"{prefix}auth_password" not in data and disk.connection_type in ("iscsi", "iser"):
+            data.pop(f"{prefix}auth_method", None)
+    return data | ({"device_path": device["path"]} if device else {})
 
 
 @contextmanager

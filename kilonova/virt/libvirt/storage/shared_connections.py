@@ -1,4 +1,4 @@
-"""Reference counts for host connections that guests share, such as an NFS mount or a LUN.
+"""Mounts that guests share, and their reference counts.
 
 INSTANCES/_connections/HOST/CONNECTION/SERVER.ID one empty file for each volume or share of a guest
 
@@ -9,15 +9,20 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from kilonova.disk_images import files
+from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import guest_files
+
+_MOUNTS: Final = Path("/proc/self/mountinfo")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,19 +33,26 @@ class ConnectionReference:
 
     @classmethod
     def for_device(cls, host: Hypervisor, address: str, server: str, device: str) -> ConnectionReference:
-        """Return an object for one guest's use of a shared storage connection, such as an NFS mount or a LUN.
+        """Return an object for one guest's use of a shared storage connection, such as an NFS mount.
 
         The use is not recorded until `acquire` is called.
 
         address: any text that identifies the connection, equal for all its users.
         device: the id of the guest's volume or share.
         """
-        return cls(_get_directory(host) / _hash_address(address) / f"{server}.{device}")
+        return cls(get_directory(host) / _hash_address(address) / f"{server}.{device}")
 
     @property
     def details_file(self) -> Path:
         """The path of a file with the data needed to close the connection. It is deleted with the last reference."""
         return self.marker.with_name("notes")
+
+    @property
+    def is_mount(self) -> bool:
+        """Whether it is a reference to a mount. Release 0.2.0 and earlier ones also counted block devices so."""
+        with suppress(FileNotFoundError):
+            return not self.details_file.read_text().startswith("{")
+        return True
 
     @contextmanager
     def acquire(self) -> Iterator[None]:
@@ -55,6 +67,11 @@ class ConnectionReference:
         self.marker.parent.parent.mkdir(parents=True, exist_ok=True)
         with self.acquire():
             self.details_file.write_text(details)
+
+    def forget(self) -> None:
+        """Delete the reference, and leave the connection open."""
+        with self.release():
+            pass
 
     @contextmanager
     def release(self) -> Iterator[bool]:
@@ -73,29 +90,48 @@ def list_references(host: Hypervisor, server: str, device: str) -> list[Connecti
     """List a guest's references to shared storage connections. device: a glob pattern for volume or share ids."""
     return [
         ConnectionReference(marker)
-        for connection in files.list_matching(_get_directory(host))
+        for connection in files.list_matching(get_directory(host))
         for marker in files.list_matching(connection, f"{server}.{device}")
     ]
 
 
 def get_mount_point(host: Hypervisor, export: str) -> Path:
-    """Return an export's mount point. It is equal on hosts with equal settings, as live migration requires."""
+    """Return an export's mount point. A new one is equal on hosts with equal settings, as live migration requires."""
+    with suppress(FileNotFoundError):  # nova-compute has chosen another one, or the option has changed
+        if recorded := ConnectionReference.for_device(host, export, "", "any").details_file.read_text():
+            return Path(recorded)
     return Path(host.settings.nfs_mount_point_base or host.instances_path.parent / "mnt") / _hash_address(export)
 
 
+def is_named_after(point: Path, export: str) -> bool:
+    """Return whether a mount point has a name that Kilonova or Nova gives to that of an export."""
+    return point.name in (_hash_address(export), hashlib.md5(export.encode(), usedforsecurity=False).hexdigest())
+
+
 def mount(host: Hypervisor, reference: ConnectionReference, export: str, *options: str) -> Path:
-    """Mount an export unless it is mounted. options: arguments of `mount`. Raises OSError and SubprocessError."""
-    point = get_mount_point(host, export)
+    """Mount an export unless it is mounted. options: arguments of `mount`.
+
+    Raises SubprocessError, and OSError, also if something else is mounted at its mount point.
+    """
+    is_new, source_file = not reference.marker.exists(), reference.marker.with_name("source")
     try:
         with reference.acquire():
-            with suppress(FileNotFoundError):  # nova-compute has mounted it elsewhere
-                point = Path(reference.details_file.read_text() or point)
+            source = _find_mounted(point := get_mount_point(host, export))
+            # The kernel may spell the export differently. Release 0.2.0 and earlier ones have not recorded how.
+            is_known = source == source_file.read_text() if source_file.exists() else reference.details_file.exists()
+            if source is not None and not is_known and source.rstrip("/") != export.rstrip("/"):
+                raise OSError("another file system is mounted at the mount point of its export")
             reference.details_file.write_text(str(point))
-            if not os.path.ismount(point):
+            if source is None:
+                source_file.unlink(missing_ok=True)
                 point.mkdir(parents=True, exist_ok=True)
                 as_root.run(["mount", *options, "--source", export, "--target", str(point)])
+            if not source_file.exists():
+                source_file.write_text(_find_mounted(point) or export)
     except Exception:
-        unmount(reference)
+        if is_new:  # else a stopped guest still needs it
+            with errors.log_cleanup_failure(f"The mount of {export}"):
+                unmount(reference)
         raise
     return point
 
@@ -104,13 +140,25 @@ def unmount(reference: ConnectionReference) -> None:
     """Drop a reference to an export, and unmount it if that was the last. Raises OSError or SubprocessError."""
     with reference.release() as last:
         if last and reference.details_file.exists() and (point := reference.details_file.read_text()):
-            if os.path.ismount(point):
+            if _find_mounted(Path(point)) is not None:
                 as_root.run(["umount", point])
             if os.path.isdir(point):
                 os.rmdir(point)
 
 
-def _get_directory(host: Hypervisor) -> Path:
+def _find_mounted(point: Path) -> str | None:
+    """Return the source of the file system that is mounted at a point. Unlike `stat`, this never waits for a server."""
+
+    def unescape(field: str) -> str:
+        return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field)
+
+    wanted = str(point.parent.resolve() / point.name)
+    rows = (line.split(" ") for line in reversed(os.fsdecode(_MOUNTS.read_bytes()).split("\n")[:-1]))
+    return next((unescape(row[row.index("-") + 2]) for row in rows if unescape(row[4]) == wanted), None)
+
+
+def get_directory(host: Hypervisor) -> Path:
+    """Return the directory with the records of a host's connections."""
     return host.instances_path / "_connections" / host.name
 
 

@@ -37,6 +37,18 @@ def mount(host: Hypervisor, server: str, share: Share) -> None:
         shared_connections.mount(host, _get_reference(host, server, share), share.export, "-t", kind, "-o", options)
 
 
+def remount(host: Hypervisor, server: str, share: Share) -> Path:
+    """Mount a share again that a guest had before the host rebooted, and return the mount point. Raises ShareFailed.
+
+    Without the mount, the guest would get the empty directory below it.
+    """
+    with _translate_errors(host, share, "mounted"):
+        if not _get_reference(host, server, share).marker.exists():
+            raise OSError("it was taken from the guest; a hard reboot gets the server's present shares")
+    mount(host, server, share)
+    return get_mount_point(host, share)
+
+
 def unmount(host: Hypervisor, server: str, share: Share) -> None:
     """Unmount a guest's share unless other guests use it.
 

@@ -12,6 +12,7 @@ from kilonova.disk_images import qemu_img
 from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import domain_metadata
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage import block_jobs, volume_encryption, volumes
@@ -38,21 +39,28 @@ def swap(host: Hypervisor, server: str, old: Disk, new: Disk) -> None:
             raise GuestUnharmed(reason="an attached volume cannot be swapped or retyped from or to a LUKS volume")
         drive = volumes.connect(host, server, new)
         try:
-            if volume.source != drive.source:
+            if not volume.has_source(drive):
                 (_mirror if volume.domain.isActive() else _copy)(volume, drive)
         except (libvirt.libvirtError, OSError, GuestUnharmed) as error:
             if errors.is_connection_lost(error):
                 raise
             block_jobs.cancel(volume.domain, volume.target)
-            if volume.source != drive.source:
-                volumes.disconnect(host, server, new)
+            if not volume.has_source(drive):
+                with errors.log_cleanup_failure(f"The new connection of volume {new.volume_id}"):
+                    volumes.disconnect(host, server, new)
                 raise
     try:
         with errors.translate(server):
             volume.redefine(drive)
             volumes.disconnect(host, server, old)
+            if not _is_recorded(volume, new):  # the guest's connection may differ from that in the database
+                volumes.disconnect(host, server, volume.disk)
     except GuestFailed as error:  # a reported failure would have the volume service delete the data in use
         LOG.error("Guest %s uses the new volume, but its host may still have the old one: %s", server, error.text)
+
+
+def _is_recorded(volume: AttachedVolume, disk: Disk) -> bool:
+    return bool(domain_metadata.strip_secret_keys(disk.connection) == volume.disk.connection)
 
 
 def _resize(volume: AttachedVolume, disk: Disk) -> None:
@@ -72,7 +80,7 @@ def _mirror(volume: AttachedVolume, drive: Drive) -> None:
     domain.blockCopy(target, volume.build_xml(drive), flags=flags)
     block_jobs.wait_until_ready(domain, target)
     block_jobs.pivot(domain, target)
-    if volume.source != drive.source:
+    if not volume.has_source(drive):
         raise GuestUnharmed(reason="QEMU has not switched to the new volume")
 
 

@@ -5,15 +5,22 @@ from __future__ import annotations
 import platform
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from kilonova.bus.guest import Disk
+from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.storage import os_brick_volumes, shared_connections, volume_encryption
+from kilonova.virt.libvirt.storage import (
+    block_connections,
+    block_volumes,
+    os_brick_volumes,
+    shared_connections,
+    volume_encryption,
+)
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
@@ -36,7 +43,8 @@ def _noop(*_: object) -> None:
 class _Transport:
     """The idempotent functions of one volume type.
 
-    adopt: records a connection that nova-compute has made, given the path of its device or file.
+    reconnect: replaces `connect` for the connection in a guest's record, which may be outdated and has no secrets.
+    adopt: records a connection that nova-compute has made, given the path of its device or file if that is in use.
     format: writes a LUKS header with the given parameters and passphrase, where Cinder leaves that to the host.
     """
 
@@ -44,7 +52,8 @@ class _Transport:
     disconnect: Callable[[Hypervisor, str, Disk], None] = _noop
     rescan: Callable[[Hypervisor, str, Disk], None] = _noop
     format: Callable[[Hypervisor, Drive, dict[str, Any], str], None] = _noop
-    adopt: Callable[[Hypervisor, str, Disk, str], None] = _noop
+    adopt: Callable[[Hypervisor, str, Disk, str | None], None] = _noop
+    reconnect: Callable[[Hypervisor, str, Disk], Drive] | None = None
 
 
 def get_connector(host: Hypervisor) -> dict[str, Any]:
@@ -78,14 +87,47 @@ def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
     )
 
 
+def reconnect(host: Hypervisor, server: str, disk: Disk) -> Drive:
+    """Connect a volume of a guest's record again, and return its location. Raises OSError or SubprocessError."""
+    transport = _get_transport(disk)
+    return replace((transport.reconnect or transport.connect)(host, server, disk), disk=disk)
+
+
 def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
     """End a guest's use of a volume. The host stays connected while other guests need it."""
     if disk.connection:
         _get_transport(disk).disconnect(host, server, disk)
 
 
-def adopt(host: Hypervisor, server: str, disk: Disk, path: str) -> None:
-    """Record that nova-compute has connected a volume, so that `disconnect` ends it. path: in the domain's XML."""
+def disconnect_others(host: Hypervisor, server: str, keep: Sequence[Disk]) -> None:
+    """End an inactive guest's connections that were replaced, or left by a failed cleanup. Failures are logged."""
+    disks = [disk for disk in keep if disk.connection]
+    links = {block_connections.get_link(host, server, disk) for disk in disks}
+    for known in block_connections.list_all(host, server):
+        if block_connections.get_link(host, server, known.disk) not in links:
+            with errors.log_cleanup_failure(f"The connection of volume {known.disk.volume_id}"):
+                block_volumes.disconnect(host, server, known.disk)
+    mounts = [_get_nfs_reference(host, server, disk) for disk in disks if disk.connection_type == "nfs"]
+    for reference in shared_connections.list_references(host, server, "*"):
+        if reference in mounts or reference.marker.suffix.startswith(".share-"):
+            continue
+        with errors.log_cleanup_failure(f"The connection {reference.marker.name}"):
+            if reference.is_mount:
+                shared_connections.unmount(reference)
+            elif not keep:  # an earlier release has counted one device twice
+                reference.forget()
+
+
+def is_block_volume(disk: Disk) -> bool:
+    """Return whether os-brick connects the disk."""
+    return bool(disk.connection) and disk.connection_type not in _TRANSPORTS
+
+
+def adopt(host: Hypervisor, server: str, disk: Disk, path: str | None) -> None:
+    """Record that nova-compute has connected a volume, so that `disconnect` ends it.
+
+    path: its file, or the device of an active guest. That of an inactive guest may now belong to another volume.
+    """
     _get_transport(disk).adopt(host, server, disk, path)
 
 
@@ -124,8 +166,9 @@ def _mount_nfs(host: Hypervisor, server: str, disk: Disk) -> Drive:
     return Drive("volume", str(point / data["name"]), _get_format(disk))
 
 
-def _adopt_nfs(host: Hypervisor, server: str, disk: Disk, path: str) -> None:
-    _get_nfs_reference(host, server, disk).record(str(Path(path).parent))
+def _adopt_nfs(host: Hypervisor, server: str, disk: Disk, path: str | None) -> None:
+    if path and shared_connections.is_named_after(Path(path).parent, disk.connection_data["export"]):
+        _get_nfs_reference(host, server, disk).record(str(Path(path).parent))
 
 
 def _unmount_nfs(host: Hypervisor, server: str, disk: Disk) -> None:
@@ -149,11 +192,12 @@ _TRANSPORTS: Final = {
     "nfs": _Transport(_mount_nfs, _unmount_nfs, adopt=_adopt_nfs),
 }
 _OS_BRICK: Final = _Transport(
-    os_brick_volumes.connect,
-    os_brick_volumes.disconnect,
-    os_brick_volumes.rescan,
+    block_volumes.connect,
+    block_volumes.disconnect,
+    block_volumes.rescan,
     os_brick_volumes.format_luks,
-    os_brick_volumes.adopt,
+    block_volumes.adopt,
+    block_volumes.reconnect,
 )
 
 

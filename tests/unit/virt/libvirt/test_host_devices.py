@@ -16,7 +16,7 @@ from kilonova.core.pci.requests import PciRequest
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
-from kilonova.virt.libvirt.guest import domain_metadata, domains, passthrough
+from kilonova.virt.libvirt.guest import device_paths, domain_metadata, domains, passthrough
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import hardware, mediated_devices, sysfs
 from kilonova.virt.libvirt.migration import destination_xml
@@ -329,3 +329,50 @@ def test_a_guest_that_keeps_a_device_is_unharmed_and_one_that_cannot_get_it_back
     with caplog.at_level(logging.ERROR):
         passthrough.restore(HOST, full)
     assert caplog.text.count("lacks a host device until a hard reboot") == 3
+
+
+# -- after a reboot of the host
+
+
+def refresh(spec, xml):
+    """The definition that an inactive domain gets before it starts; None if it stays."""
+    host = replace(HOST, connection=Mock())
+    metadata = ET.tostring(domain_metadata.to_element(Record.from_spec(spec), qualified=False))
+    stopped = Mock(XMLDesc=lambda _: xml, metadata=lambda *_: metadata, hasManagedSaveImage=lambda: False)
+    device_paths.refresh(host, stopped)
+    defined = host.connection.get().defineXML.call_args
+    return defined and ET.fromstring(defined.args[0])
+
+
+@pytest.fixture
+def flags(libvirt, monkeypatch):
+    monkeypatch.setattr(device_paths, "libvirt", Mock(VIR_DOMAIN_XML_INACTIVE=1, VIR_DOMAIN_XML_SECURE=2))
+
+
+@pytest.mark.usefixtures("flags")
+def test_ports_get_the_names_that_their_functions_have_now(root):
+    vifs = port("macvtap"), port("vdpa", VDPA, "ovs")
+    xml, functions = build_xml(vifs=vifs), root / "bus/pci/devices"
+    assert refresh(guest({}, vifs=vifs), xml) is None
+    (functions / PLAIN / "net/ens1v0").rename(functions / PLAIN / "net/eth7")
+    (functions / VDPA / "vdpa0/vhost-vdpa-3").rename(functions / VDPA / "vdpa0/vhost-vdpa-0")
+    assert values(refresh(guest({}, vifs=vifs), xml), "devices/interface/source/@dev") == ["eth7", "/dev/vhost-vdpa-0"]
+
+
+@pytest.mark.usefixtures("flags")
+@pytest.mark.parametrize(
+    "devices",
+    [
+        {"vifs": (port(pci_vendor_info="15b3:101e"),)},
+        {
+            "pci_devices": (PLAIN,),
+            "pci_requests": (PciRequest("id", 1, ({"vendor_id": "15B3", "product_id": "101e"},)),),
+        },
+    ],
+)
+def test_another_device_at_the_address_of_a_guests_device_is_refused(root, devices):
+    xml = build_xml(**devices)
+    assert refresh(guest({}, **devices), xml) is None
+    write(root / "bus/pci/devices" / PLAIN / "device", "0x0953")
+    with pytest.raises(GuestFailed, match="another device has the address"):
+        refresh(guest({}, **devices), xml)

@@ -1,0 +1,27 @@
+"""The guest agent sets a guest's clock."""
+
+import time
+from unittest.mock import Mock
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from kilonova.core import states
+from kilonova.virt.libvirt.guest import guest_agent
+
+CHANNEL = "<channel><target name='org.qemu.guest_agent.0' state='{}'/></channel>"
+
+
+@pytest.mark.parametrize(
+    ("channel", "is_set"), [(CHANNEL.format("connected"), True), (CHANNEL.format("disconnected"), False), ("", False)]
+)
+def test_a_guest_with_an_agent_gets_the_hosts_time(monkeypatch, channel, is_set):
+    xml = ET.fromstring(f"<domain><devices>{channel}</devices></domain>")
+    monkeypatch.setattr(guest_agent, "domains", Mock(read_xml=lambda _: xml, get_power_state=lambda _: states.RUNNING))
+    domain, before = Mock(), int(time.time())
+    guest_agent.set_clock(domain)
+    assert domain.setTime.called is is_set
+    if is_set:
+        (moment,) = domain.setTime.call_args.args
+        assert before <= moment["seconds"] <= time.time()
+        assert 0 <= moment["nseconds"] < 10**9
