@@ -53,7 +53,7 @@ def create_agent_service(conf: Any) -> Cloud:
         host_agent.start()
 
     guards = (
-        [libvirt_host.HostGuard(cast(Any, driver).hypervisor(conf.host), directory, bus)]
+        libvirt_host.create_parts(cast(Any, driver).hypervisor(conf.host), directory, bus)
         if conf.compute_driver == LIBVIRT
         else []
     )

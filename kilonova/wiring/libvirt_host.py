@@ -24,6 +24,7 @@ from kilonova.virt.libvirt.host import compute_id, python_binding
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.network import bandwidth
 from kilonova.virt.libvirt.network.settings import load_os_vif_settings
 from kilonova.virt.libvirt.nova import adoption
 from kilonova.virt.libvirt.nova import release as nova_release
@@ -32,6 +33,7 @@ from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.wiring.broker import open_bus
 from kilonova.wiring.key_manager import open_key_manager
+from kilonova.wiring.process_components import Part
 
 LOG = logging.getLogger(__name__)
 
@@ -101,6 +103,13 @@ def adopt_if_due(conf: Any, directory: Path) -> None:
 def _delete_agent_state(directory: Path) -> None:
     for path in directory.glob(f"{_STATE_FILE}*"):
         path.unlink()
+
+
+def create_parts(host: Hypervisor, directory: Path, bus: Bus) -> list[Any]:
+    """Return the parts of an agent process that only a libvirt host has."""
+    stopped = threading.Event()
+    repair = partial(threads.start, "bandwidth", partial(bandwidth.run_repair_loop, host, stopped))
+    return [HostGuard(host, directory, bus), Part(repair, stopped.set)]
 
 
 class HostGuard:

@@ -25,6 +25,7 @@ ON_THE_HOST = {
     "ports without a tap are found by their aliases": ("macvtap|vdpa", r"\+ /devices/interface\S+/alias/@name=ua-.*"),
     "the agent creates the tap": (ALL, r"\+ /devices/interface\S+/target/@managed=no"),
     "the agent adds the tap to the bridge": ("hybrid port", r". /devices/interface\S+/(@type=|source/@bridge=).*"),
+    "Open vSwitch applies the outbound limit": ("port quota", r"- /devices/interface\S+/bandwidth/outbound/@.*"),
     "libvirt chooses the same back end": ("multiqueue", r"- /devices/interface\S+/driver/@name=.*"),
     "the agent sets the tap's MTU": ("e1000", r"- /devices/interface\S+/mtu/@size=.*"),
     "libvirt chooses the socket": ("guest agent", r"- /devices/channel\S+/source/@.*"),

@@ -12,7 +12,7 @@ from msgspec import structs
 from kilonova.bus.guest import Vif, VifNetwork
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.network import bandwidth, interfaces
 from kilonova.virt.libvirt.network.settings import OsVifSettings
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from tests.guests.system.machines import two_machines
@@ -137,6 +137,20 @@ def test_the_patch_port_of_a_trunk_is_left_to_neutron(host):
     interfaces.unplug_guest(host, SPEC.uuid, ())
     assert inventory(host).ports == {"br-int": ["fabric", patch]}
     vsctl(host, "del-port", patch)
+
+
+@pytest.mark.parametrize("with_os_vif", [True, False])
+def test_open_vswitch_gets_the_outbound_limit_and_leaves_the_inbound_one_to_libvirt(host, with_os_vif):
+    host = host if with_os_vif else replace(host, os_vif=None)
+    limits = {"quota:vif_outbound_average": "250", "quota:vif_inbound_average": "500"}
+    spec = structs.replace(SPEC, flavor={"extra_specs": limits})
+    for _ in range(2):
+        interfaces.plug(host, spec, port())
+        assert vsctl(host, "get", "Interface", TAP, "ingress_policing_rate") == "0"
+        bandwidth.apply(host, spec, [port()])
+        assert vsctl(host, "get", "Interface", TAP, "ingress_policing_rate") == "2000"
+    if not with_os_vif:  # os-vif does this only on the kernel datapath
+        assert vsctl(host, "get", "QoS", TAP, "type") == "linux-noop"
 
 
 def test_a_host_without_os_vif_names_the_extra_that_a_hybrid_port_needs(host):

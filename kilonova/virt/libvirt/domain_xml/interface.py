@@ -1,7 +1,7 @@
 """Builds the XML of a guest's network interfaces.
 
-A tap's XML does not depend on what the tap is connected to. So a guest can migrate between hosts that plug it
-differently.
+Except for its bandwidth limits, a tap's XML does not depend on what the tap is connected to. So a guest can migrate
+between hosts that plug it differently.
 """
 
 from __future__ import annotations
@@ -52,6 +52,11 @@ def _build_tap(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
     interface = ET.Element("interface", type="ethernet")
     add(interface, "target", dev=host.get_tap_name(vif.id), managed="no")
     properties.apply(properties.INTERFACE_PROPERTIES, spec, interface)
+    if bindings.has_tap_on_open_vswitch(vif) and properties.OUTBOUND_AVERAGE.get_value(spec):
+        limits = next(interface.iterfind("bandwidth"))  # `network.bandwidth` applies this one
+        limits.remove(next(limits.iterfind("outbound")))
+        if not len(limits):
+            interface.remove(limits)
     return interface
 
 

@@ -195,8 +195,22 @@ DOMAIN_PROPERTIES: Final = (
 DISK_PROPERTIES: Final = tuple(
     Property(f"quota:disk_{way}_{unit}_sec", number(), f"iotune/{way}_{unit}_sec", f"Limit of {way} {what} a second.")
     for unit, what in (("bytes", "bytes"), ("iops", "operations")) for way in ("read", "write", "total"))
-INTERFACE_PROPERTIES: Final = tuple(
-    Property(f"quota:vif_{way}_{limit}", number(), f"bandwidth/{way}/@{limit}", f"The {limit} {way} traffic in {unit}.")
-    for way in ("inbound", "outbound") for limit, unit in (("average", "KiB/s"), ("peak", "KiB/s"), ("burst", "KiB")))
+INBOUND_AVERAGE: Final = Property(
+    "quota:vif_inbound_average", number(), "bandwidth/inbound/@average", "Limit of the traffic to the guest in kB/s.")
+OUTBOUND_AVERAGE: Final = Property(
+    "quota:vif_outbound_average", number(), "bandwidth/outbound/@average",
+    "Limit of the traffic from the guest in kB/s. For a tap on Open vSwitch, it is in that database instead.")
+OUTBOUND_BURST: Final = Property(
+    "quota:vif_outbound_burst", number(), "bandwidth/outbound/@burst",
+    "KiB that the guest may send above the average. Unset: the traffic of one second.")
+INTERFACE_PROPERTIES: Final = (
+    INBOUND_AVERAGE,
+    Property("quota:vif_inbound_peak", number(), "bandwidth/inbound/@peak", "Highest inbound rate in kB/s."),
+    Property("quota:vif_inbound_burst", number(), "bandwidth/inbound/@burst", "KiB that may arrive at the peak rate."),
+    OUTBOUND_AVERAGE,
+    Property("quota:vif_outbound_peak", number(), "bandwidth/outbound/@peak",
+             "No effect, as in Nova: neither libvirt nor Open vSwitch limits the rate within an outbound burst."),
+    OUTBOUND_BURST,
+)
 ROWS: Final = (*COMBINED, *DOMAIN_PROPERTIES, *DISK_PROPERTIES, *INTERFACE_PROPERTIES)
 # fmt: on

@@ -20,7 +20,7 @@ from kilonova.virt.libvirt.domain_xml import domain as domain_xml
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
-from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.network import bandwidth, interfaces
 from kilonova.virt.libvirt.storage import volumes
 
 _DETACH_RETRY_INTERVAL: Final = (
@@ -36,6 +36,8 @@ def attach(host: Hypervisor, server: str, device: Device) -> None:
         with errors.translate(server, GuestUnharmed):
             _update_record(domain, device, present=True)
             _add(domain, device, _connect(host, domain, device))
+            if not isinstance(device, Disk) and domain.isActive():
+                bandwidth.apply(host, domains.read_record(domain).spec, [device])
     except (GuestUnharmed, GuestFailed, GuestAborted):
         if _find(domain, device) is None:
             with errors.log_cleanup_failure(f"The device that guest {server} did not get"):

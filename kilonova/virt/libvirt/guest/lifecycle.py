@@ -29,7 +29,7 @@ from kilonova.virt.libvirt.host import mediated_devices, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import dirty_tracking, tpm
-from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.network import bandwidth, interfaces
 from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import disks, guest_files, shares, volumes
 from kilonova.virt.libvirt.storage.ceph import ownership
@@ -193,6 +193,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
             with tpm_encryption.unlocked(host, spec):
                 domains.for_long_call(host, domain).createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
             ownership.record_clients(host, host.get_directory(spec.uuid))
+            bandwidth.apply(host, spec, spec.vifs)
     return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
 
 

@@ -41,6 +41,7 @@ from kilonova.virt.libvirt.migration.live_migration_data import (
     read_state,
     write_state,
 )
+from kilonova.virt.libvirt.network import bandwidth
 from kilonova.virt.libvirt.storage import disk_backends, image_cache
 from kilonova.virt.libvirt.storage.ceph import ownership
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
@@ -145,6 +146,8 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
         _take_disks(host, server)
         _log_downtime(host, domain)
         passthrough.restore(host, domain)
+        spec = domains.read_record(domain).spec
+        bandwidth.apply(host, spec, spec.vifs)
         with suppress(OSError):  # a full disk must not fail a guest that runs
             write_state(host, server, IncomingState(migration, landed=True))
     return domains.get_state(domain)

@@ -35,6 +35,11 @@ def is_hybrid(vif: Vif) -> bool:
     return vif.vif_type == "ovs" and has_tap(vif) and bool(vif.details.get("ovs_hybrid_plug"))
 
 
+def has_tap_on_open_vswitch(vif: Vif) -> bool:
+    """Return whether the port's tap is itself a port of Open vSwitch."""
+    return vif.vif_type == "ovs" and has_tap(vif) and not is_hybrid(vif)
+
+
 def joins_open_vswitch(vif: Vif) -> bool:
     """Return whether the host adds the port to its Open vSwitch."""
     if is_vhost_user(vif):

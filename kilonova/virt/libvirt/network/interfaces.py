@@ -16,11 +16,11 @@ from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.domain_xml.interface import count_queues
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.network import bindings, os_vif_ports, sr_iov
+from kilonova.virt.libvirt.network import bandwidth, bindings, os_vif_ports, sr_iov
+from kilonova.virt.libvirt.network.bandwidth import OVS_VSCTL
 from kilonova.virt.libvirt.network.os_vif_ports import PluggedPort
 
 _BRIDGE_SECONDS: Final = 30.0  # how long to wait for the network service to create a bridge
-_OVS: Final = ("ovs-vsctl", "--timeout=60")
 
 
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
@@ -46,6 +46,9 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
         host.run(["ip", "link", "set", tap, "alias", _format_alias(host, spec.uuid, vif), *mtu])
     if port is not None:
         (_join_with_ovs_vsctl if host.os_vif is None else _join_with_os_vif)(host, port)
+        bandwidth.release(host, spec, vif)
+        if host.os_vif is None:
+            bandwidth.protect_inbound_limit(host, spec, tap)
     elif vif.vif_type == "bridge":
         _join_linux_bridge(host, vif)
     if bindings.has_tap(vif):
@@ -135,10 +138,12 @@ def _delete(host: Hypervisor, tap: str, vif_type: str | None) -> None:
     """Open vSwitch's database keeps a port also over a reboot of the host, when its tap is gone."""
     if host.os_vif is not None and (vif_type == "ovs" or os_vif_ports.read_record(host, tap)):
         os_vif_ports.unplug(host, tap)
-    elif vif_type == "ovs" and host.run([*_OVS, "--bare", "--columns=name", "find", "Port", f"name={tap}"]).strip():
-        bridge = host.run([*_OVS, "port-to-br", tap]).strip()
+    elif (
+        vif_type == "ovs" and host.run([*OVS_VSCTL, "--bare", "--columns=name", "find", "Port", f"name={tap}"]).strip()
+    ):
+        bridge = host.run([*OVS_VSCTL, "port-to-br", tap]).strip()
         removal = ("del-br", bridge) if bridge.startswith(bindings.TRUNK_BRIDGE_PREFIX) else ("del-port", tap)
-        host.run([*_OVS, "--if-exists", *removal])
+        host.run([*OVS_VSCTL, "--if-exists", *removal])
     if tap in _list_links(host):
         host.run(["ip", "link", "delete", tap])
     if host.os_vif is not None:
@@ -173,5 +178,18 @@ def _join_with_ovs_vsctl(host: Hypervisor, port: PluggedPort) -> None:
     columns = [f"external-ids:{key}={json.dumps(value)}" for key, value in external_ids.items()]
     columns += [f"mtu_request={port.mtu}"] if port.mtu else []
     host.run(
-        [*_OVS, "--", *commands, "--may-exist", "add-port", port.bridge, tap, "--", "set", "Interface", tap, *columns]
+        [
+            *OVS_VSCTL,
+            "--",
+            *commands,
+            "--may-exist",
+            "add-port",
+            port.bridge,
+            tap,
+            "--",
+            "set",
+            "Interface",
+            tap,
+            *columns,
+        ]
     )

@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache
@@ -122,6 +122,18 @@ def find_bridge(host: Hypervisor, name: str) -> str | None:
     """Return the Open vSwitch bridge that has a port of this name, or None. Raises OSError."""
     with _use_plugin(host, per_port_bridge=False) as plugin:
         return _list_ports(plugin).get(name)
+
+
+def read_interface(host: Hypervisor, name: str, columns: Sequence[str]) -> list[Any]:
+    """Return columns of an interface in Open vSwitch's database. Raises OSError."""
+    with _use_plugin(host, per_port_bridge=False) as plugin:
+        return [plugin.ovsdb.ovsdb.db_get("Interface", name, column).execute(check_error=True) for column in columns]
+
+
+def update_interface(host: Hypervisor, name: str, values: Mapping[str, Any]) -> None:
+    """Change columns of an interface in Open vSwitch's database. Raises OSError."""
+    with _use_plugin(host, per_port_bridge=False) as plugin:
+        plugin.ovsdb.ovsdb.db_set("Interface", name, *values.items()).execute(check_error=True)
 
 
 def _list_ports(plugin: Any) -> dict[str, str]:
