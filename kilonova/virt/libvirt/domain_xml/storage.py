@@ -97,7 +97,8 @@ def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collectio
 def _choose_cache_mode(host: Hypervisor, drive: Drive) -> str:
     required = "none" if drive.shareable else lookup(host.settings.disk_cachemodes, drive.type)  # caches are per host
     cache = required or ("writeback" if host.settings.emulated and drive.type == "file" else "none")
-    if cache not in BUFFERED_MODES or drive.type != "file" or not host.lacks_direct_io(Path(drive.source)):
+    is_file = drive.type == "file" and drive.source  # a drive that is only validated has no source
+    if cache not in BUFFERED_MODES or not is_file or not host.lacks_direct_io(Path(drive.source)):
         return cache
     if required:
         cause = "a multiattach volume" if drive.shareable else f"[libvirt] disk_cachemodes = file={required}"
