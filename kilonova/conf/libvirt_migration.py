@@ -43,6 +43,13 @@ OPTS = (
         "live_migration_bandwidth", default=0, help="Maximum bandwidth of a live migration in MiB/s; 0 is unlimited."
     ),
     cfg.IntOpt(
+        "live_migration_parallel_connections",
+        default=1,
+        max=255,
+        help="Number of connections that carry the memory of a migrating guest; each can use a CPU on both hosts."
+        " Together with live_migration_permit_post_copy, more than one needs QEMU 10.1.",
+    ),
+    cfg.IntOpt(
         "live_migration_downtime",
         default=500,
         min=100,

@@ -150,7 +150,6 @@ WARNING: Final = (
     Unsupported("libvirt.iser_use_multipath", _LIBVIRT, "volume_use_multipath applies to all volumes"),
     Unsupported("libvirt.cpu_power_management", _LIBVIRT, "unused dedicated CPUs stay online"),
     Unsupported("libvirt.enabled_perf_events", _LIBVIRT, "guests have no perf events"),
-    Unsupported("libvirt.live_migration_parallel_connections", _LIBVIRT, "a live migration uses one connection"),
     Unsupported("libvirt.wait_soft_reboot_seconds", _LIBVIRT, "a soft reboot has its own timeout"),
     Unsupported("DEFAULT.pointer_model", _LIBVIRT, "KVM guests get a USB tablet unless their image says otherwise"),
     Unsupported("compute.max_concurrent_disk_ops", _LIBVIRT, "only builds and snapshots are limited in number"),

@@ -209,3 +209,18 @@ def test_auto_converge_slows_a_busy_guest_down(hosts: Hosts) -> None:
         wait_long(lambda: move.look() and pair.domain("one", move.spec).jobStats().get("auto_converge_throttle"))
         move.steer("pause")
         assert move.finish() == states.RUNNING
+
+
+def test_guests_with_and_without_an_io_thread_migrate_over_parallel_connections(hosts: Hosts) -> None:
+    low, high = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
+    with paired(hosts.driver(), live_migration_parallel_connections=3) as pair:
+        for has_thread in (False, True):  # the destination would give one to both
+            spec = pair.boot(hosts.guest(strict=has_thread, numa_topology=pinned(low)))
+            move = LiveMigrationRun(pair, replace(spec, strict=True, numa_topology=pinned(high))).prepare()
+            assert "iothreadpin" not in move.plan.data["domain"]
+            assert move.finish() == states.RUNNING
+            for target in ("suspended", "running"):
+                pair.driver.power("two", spec.uuid, target, 0)
+            threads = pair.domain("two", spec).ioThreadInfo()
+            assert [[cpu for cpu, on in enumerate(cpus) if on] for _, cpus in threads] == [[high]] * has_thread
+            pair.driver.remove("two", spec.uuid, ())

@@ -80,6 +80,7 @@ class LibvirtSettings:
     live_migration_uri: str | None = option("libvirt.live_migration_uri")
     live_migration_with_native_tls: bool = option("libvirt.live_migration_with_native_tls")
     live_migration_bandwidth: int = option("libvirt.live_migration_bandwidth")
+    live_migration_parallel_connections: int = option("libvirt.live_migration_parallel_connections")
     live_migration_downtime: int = option("libvirt.live_migration_downtime")
     live_migration_downtime_steps: int = option("libvirt.live_migration_downtime_steps")
     live_migration_downtime_delay: int = option("libvirt.live_migration_downtime_delay")

@@ -14,7 +14,6 @@ ON_THE_HOST = {
         ALL,
         r". /metadata/instance/image/properties/\S+\]=(True|true|yes)",
     ),
-    "no disk uses Nova's I/O thread": (ALL, r"- /(iothreads|cputune/iothreadpin)\b.*"),
     "libvirt takes credentials and keys in either place": (
         ALL,
         r"(- /devices/disk\S+\]|\+ /devices/disk\S+/source)/(auth|encryption)/.*",

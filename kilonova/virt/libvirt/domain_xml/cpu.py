@@ -65,6 +65,24 @@ def add_cpus(
         _add_pinning(domain, claimed, floating, shared, realtime := _get_realtime_cpus(spec))
         if realtime:
             _add_realtime(domain, settings, realtime)
+    if spec.strict:
+        add(domain, "iothreads", 1)
+        pin_io_threads(domain)
+
+
+def pin_io_threads(domain: ET.Element) -> None:
+    """Pin the domain's I/O threads, if it has any, like its emulator threads: off the CPUs of realtime vCPUs."""
+    unpin_io_threads(domain)
+    numbers = [thread.attrib["id"] for thread in domain.iterfind("iothreadids/iothread")]
+    for emulator in domain.findall("cputune/emulatorpin"):
+        for number in numbers or range(1, int(domain.findtext("iothreads", "0")) + 1):
+            add(domain, "cputune/iothreadpin", iothread=number, cpuset=emulator.attrib["cpuset"])
+
+
+def unpin_io_threads(domain: ET.Element) -> None:
+    """Remove the pinning of the domain's I/O threads."""
+    for tuning in domain.iterfind("cputune"):
+        tuning[:] = [child for child in tuning if child.tag != "iothreadpin"]
 
 
 def _choose_topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:

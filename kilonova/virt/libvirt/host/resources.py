@@ -29,6 +29,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 _QEMU_MB: Final = 64  # what an emulating QEMU takes besides the guest's memory and the translated code
 _GIB: Final = 1024**3
+_QEMU_WITH_PARALLEL_POST_COPY: Final = 10_001_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +117,7 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
         )
     domain_caps = ET.fromstring(connection.getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
     cpu_compatibility.check_options(host, host_caps, domain_caps)
+    _check_migration_options(host, connection.getVersion())
     _model, total_mb, vcpus, *_ = connection.getInfo()
     memory_mb = host.memory_mb or total_mb
     return _Machine(
@@ -128,6 +130,15 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
         encrypted_guests=hardware.count_encrypted_guests(domain_caps, connection.getVersion()),
         cpu_model=cpu_compatibility.find_model(host),
     )
+
+
+def _check_migration_options(host: Hypervisor, qemu_version: int) -> None:
+    both = host.settings.live_migration_parallel_connections > 1 and host.settings.live_migration_permit_post_copy
+    if both and qemu_version < _QEMU_WITH_PARALLEL_POST_COPY:
+        raise ConfigError(
+            "[libvirt] live_migration_parallel_connections above 1 together with live_migration_permit_post_copy "
+            "needs QEMU 10.1. An earlier one can lose the guest at the switch to post-copy. Unset one of them."
+        )
 
 
 def _build_identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> HostIdentity:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from kilonova.virt.libvirt.domain_xml.cpu import pin_io_threads, unpin_io_threads
 from kilonova.virt.libvirt.domain_xml.storage import BUFFERED_MODES
 from kilonova.virt.libvirt.guest import passthrough
 from kilonova.virt.libvirt.guest.domains import get_volume_id
@@ -53,6 +54,16 @@ _DEVICES: Final = (
 )
 
 
+def build_offer(placeholder: str) -> str:
+    """Return the XML that a destination offers, given that of its placeholder domain.
+
+    Sources of earlier releases copy all of <cputune>, and libvirt refuses to pin an I/O thread that their guest lacks.
+    """
+    domain = ET.fromstring(placeholder)
+    unpin_io_threads(domain)
+    return ET.tostring(domain, encoding="unicode")
+
+
 def rewrite(
     running: str, offered: str, directory: str, new_directory: str, without_direct_io: Collection[str] = ()
 ) -> str:
@@ -70,6 +81,7 @@ def rewrite(
     _move_paths(domain, f"{directory}/", f"{new_directory}/")
     passthrough.use_destination_mdevs(domain, offer)
     _replace_children(domain, offer, _HOST_SPECIFIC_TAGS)
+    pin_io_threads(domain)
     for kind in _DEVICES:
         theirs = {kind.get_key(device): device for device in kind.find_all(offer)}
         for device in kind.find_all(domain):

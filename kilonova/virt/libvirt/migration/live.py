@@ -25,7 +25,7 @@ from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import cpu_compatibility
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
-from kilonova.virt.libvirt.migration import file_transfer, live_thread
+from kilonova.virt.libvirt.migration import destination_xml, file_transfer, live_thread
 from kilonova.virt.libvirt.migration.file_transfer import Origin
 from kilonova.virt.libvirt.migration.live_migration_data import (
     Description,
@@ -97,7 +97,7 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
         directory=str(directory.path),
         shared=shared,
         copied=() if shared else source.disks,
-        domain=domain.XMLDesc(),
+        domain=destination_xml.build_offer(domain.XMLDesc()),
         without_direct_io=tuple(str(path) for path in paths if host.lacks_direct_io(path)),
     )
     return dict(msgspec.to_builtins(destination))

@@ -29,12 +29,14 @@ def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[
     persistent, name = ET.fromstring(xml), ET.fromstring(to.domain).findtext("name")
     renamed = name != persistent.findtext("name")  # by an earlier release, or because the name is taken there
     put(persistent, "name", name)
+    connections = host.settings.live_migration_parallel_connections
     params = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{format_uri_host(to.address)}",
         libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml,
         libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: to_text(persistent),
         libvirt.VIR_MIGRATE_PARAM_DEST_NAME: name if renamed else None,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: host.settings.live_migration_bandwidth,
+        libvirt.VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS: connections if connections > 1 else None,
         libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS: [disk.target for disk in to.copied],
     }
     return {name: value for name, value in params.items() if value}
@@ -72,6 +74,7 @@ def _build_flags(settings: LibvirtSettings, to: Destination) -> int:
         libvirt.VIR_MIGRATE_NON_SHARED_INC: bool(to.copied),  # without a list, it would copy volumes onto themselves
         libvirt.VIR_MIGRATE_UNSAFE: to.kernel == get_kernel_id(),  # else libvirt refuses to share a local file system
         libvirt.VIR_MIGRATE_TLS: settings.live_migration_with_native_tls,
+        libvirt.VIR_MIGRATE_PARALLEL: settings.live_migration_parallel_connections > 1,
         libvirt.VIR_MIGRATE_POSTCOPY: post_copy,
         libvirt.VIR_MIGRATE_AUTO_CONVERGE: settings.live_migration_permit_auto_converge and not post_copy,
     }

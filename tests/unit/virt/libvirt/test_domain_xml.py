@@ -38,6 +38,7 @@ def volume(source: str = "/dev/volume", kind: Any = "block", data: Any = None, *
     ("wishes", "path", "expected"),
     [
         ({}, "cpu/topology/@sockets", ["4"]),
+        ({}, "iothreads", ["1"]),
         ({}, "vcpu/@cpuset", ["0-1,4-5"]),
         ({"hw:cpu_max_sockets": "1", "hw_cpu_threads": "2"}, "cpu/topology/@cores", ["2"]),
         ({"hw:cpu_cores": "4", "hw_cpu_cores": "2"}, "cpu/topology/@cores", ["2"]),
@@ -199,6 +200,7 @@ def test_the_guest_gets_what_the_agent_has_claimed() -> None:
     made = domain({}, numa_topology=claimed, pci_devices=("0000:81:02.1",))
     assert values(made, "cputune/vcpupin/@cpuset") == ["4-5", "4-5", "4-5", "6"]
     assert values(made, "cputune/emulatorpin/@cpuset") == ["7"]
+    assert values(made, "cputune/iothreadpin/@cpuset") == ["7"]
     assert values(made, "numatune/memnode/@nodeset") == ["1"]
     assert values(made, "memoryBacking/hugepages/page/@size") == ["2048"]
     assert values(made, "devices/hostdev/source/address/@bus") == ["0x81"]

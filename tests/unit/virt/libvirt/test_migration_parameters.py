@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from unittest.mock import Mock
 from xml.etree import ElementTree as ET
 
 import pytest
 
 from kilonova.bus.live_migration import Plan
-from kilonova.virt.libvirt.migration.destination_xml import rewrite
+from kilonova.conf.load import ConfigError
+from kilonova.virt.libvirt.host import resources
+from kilonova.virt.libvirt.migration import live_thread
+from kilonova.virt.libvirt.migration.destination_xml import build_offer, rewrite
+from kilonova.virt.libvirt.migration.live_migration_data import Destination
 from kilonova.virt.libvirt.migration.live_monitor import compute_max_downtime
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.live_migration import CannotMigrate
+from tests.unit.virt.libvirt.sample_domains import HOST
 
 
 def domain(devices: str = "", more: str = "") -> str:
@@ -52,8 +59,48 @@ def test_the_downtime_grows_in_steps_that_depend_on_the_size(seconds: int, milli
     assert compute_max_downtime(LibvirtSettings(), Plan("m", 2 << 30, (1 << 30,)), seconds) == milliseconds
 
 
+def test_parallel_connections_with_post_copy_need_a_qemu_that_can_do_both() -> None:
+    options = {"live_migration_parallel_connections": 2, "live_migration_permit_post_copy": True}
+    host = replace(HOST, settings=LibvirtSettings(**options))
+    resources._check_migration_options(host, 10_001_000)
+    with pytest.raises(ConfigError, match=r"needs QEMU 10\.1"):
+        resources._check_migration_options(host, 10_000_000)
+
+
 def test_the_uri_for_peers_follows_the_options() -> None:
     assert LibvirtSettings(live_migration_scheme="tls").get_peer_uri("fd00::1") == "qemu+tls://[fd00::1]/system"
     assert (
         LibvirtSettings(live_migration_uri="qemu+ssh://me@%s/system").get_peer_uri("one") == "qemu+ssh://me@one/system"
     )
+
+
+def tuned(cpus: str, threads: str = "", pinned: bool = False) -> str:
+    pin = f"<iothreadpin iothread='1' cpuset='{cpus}'/>" if pinned else ""
+    return ET.canonicalize(
+        f"<domain>{threads}<devices/><cputune><emulatorpin cpuset='{cpus}'/>{pin}</cputune></domain>"
+    )
+
+
+THREAD = "<iothreads>1</iothreads>"
+
+
+@pytest.mark.parametrize("offered", [tuned("2"), tuned("2", THREAD), tuned("2", THREAD, pinned=True)])
+def test_a_guest_keeps_its_io_threads_whatever_the_destination_would_give_to_a_new_one(offered: str) -> None:
+    assert rewritten(tuned("1"), offered) == tuned("2")
+    assert rewritten(tuned("1", THREAD, pinned=True), offered) == tuned("2", THREAD, pinned=True)
+
+
+def test_an_offer_pins_no_io_thread_because_earlier_releases_would_copy_that() -> None:
+    assert ET.canonicalize(build_offer(tuned("2", THREAD, pinned=True))) == tuned("2", THREAD)
+
+
+@pytest.mark.parametrize(("connections", "expected"), [(0, None), (1, None), (4, 4)])
+def test_parallel_connections_need_a_flag_and_a_parameter(monkeypatch, connections: int, expected: int | None) -> None:
+    names = "LIVE PEER2PEER PERSIST_DEST NON_SHARED_INC UNSAFE TLS POSTCOPY AUTO_CONVERGE PARALLEL"
+    binding = Mock(**{f"VIR_MIGRATE_{name}": 1 << bit for bit, name in enumerate(names.split())})
+    monkeypatch.setattr(live_thread, "libvirt", binding)
+    host = replace(HOST, settings=LibvirtSettings(live_migration_parallel_connections=connections))
+    to = Destination("two", "uri", "address", "kernel", "/there", shared=True, copied=(), domain=domain())
+    parameters = live_thread.build_parameters(host, Mock(XMLDesc=lambda _: domain(), UUIDString=lambda: "uuid"), to)
+    assert parameters.get(binding.VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS) == expected
+    assert bool(live_thread._build_flags(host.settings, to) & binding.VIR_MIGRATE_PARALLEL) == bool(expected)
