@@ -97,6 +97,19 @@ tests:
             exp_annotations: {summary: "Enabled hosts are down in cell1. `kilonova status` lists them."}
   - interval: 1m
     input_series:
+      - {series: 'kilonova_host_faults{cell="cell1", fault="blocked", instance="a"}', values: 0 1 1 0x9}
+      - {series: 'kilonova_host_faults{cell="cell1", fault="storage", instance="a"}', values: 0 0 0 1x9}
+      - {series: 'kilonova_host_faults{cell="cell1", fault="storage", instance="b"}', values: 0 0 0 1x9}
+      - {series: 'kilonova_host_faults{cell="slow-start", fault="blocked", instance="c"}', values: 0 1x3 0x9}
+    alert_rule_test:
+      - {alertname: KilonovaHypervisorsHang, eval_time: 5m}
+      - alertname: KilonovaHypervisorsHang
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, cell: cell1}
+            exp_annotations: {summary: "The hypervisor or the storage of hosts in cell1 hangs. `kilonova status` lists them."}
+  - interval: 1m
+    input_series:
       - {series: 'kilonova_services{cell="cell1", binary="nova-scheduler", state="down"}', values: 0 1x9}
       - {series: 'kilonova_services{cell="cell1", binary="nova-conductor", state="up"}', values: 2x9}
     alert_rule_test:

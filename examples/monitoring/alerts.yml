@@ -57,6 +57,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Enabled hosts are down in {{ $labels.cell }}. `kilonova status` lists them."
+      - alert: KilonovaHypervisorsHang
+        expr: max by (cell) (sum by (cell, instance) (kilonova_host_faults)) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The hypervisor or the storage of hosts in {{ $labels.cell }} hangs. `kilonova status` lists them."
       - alert: KilonovaServicesDown
         expr: max by (cell, binary) (kilonova_services{state="down"}) > 0
         for: 5m

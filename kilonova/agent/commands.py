@@ -40,6 +40,7 @@ from kilonova.virt.driver import (
     GuestNotFound,
     GuestState,
     GuestUnharmed,
+    HypervisorUnreachable,
     Inventory,
     Keep,
     Lifecycle,
@@ -52,7 +53,6 @@ from kilonova.virt.driver import (
     VolumeSwap,
     need,
     offers,
-    silent_hosts,
 )
 from kilonova.virt.guest_specs import Choices
 from kilonova.virt.shared_storage import check_shared_storage
@@ -396,14 +396,23 @@ def get_console_output(driver: Driver, request: GetConsoleOutput) -> ConsoleText
     return ConsoleText("\n".join(text.split("\n")[-request.length :]) if request.length else "")
 
 
-def list_guests(driver: Driver, request: ListGuests, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
+def list_guests(
+    driver: Driver,
+    request: ListGuests,
+    handled: Callable[[Collection[str]], dict[str, int]],
+    faulty: Collection[str] = (),
+) -> Guests:
     """List the guests on the requested hosts, skipping hosts that this agent does not serve or cannot reach.
 
     handled: a function that maps servers to the sequence number of the last workflow that sent a command for each.
+    faulty: the hosts that are known to have a fault.
     """
-    reachable, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
-    hosts = tuple(host for host in request.hosts if host in reachable)
-    listed = [(host, guest) for host in hosts for guest in lifecycle.guests(host)]
+    reachable, lifecycle = set(need(driver, Inventory).hosts()).difference(faulty), need(driver, Lifecycle)
+    by_host = {}
+    for host in filter(reachable.__contains__, request.hosts):
+        with suppress(HypervisorUnreachable):
+            by_host[host] = lifecycle.guests(host)
+    listed = [(host, guest) for host, guests in by_host.items() for guest in guests]
     last_workflows = handled([guest.server for _, guest in listed])
     guests = tuple(
         Guest(
@@ -416,4 +425,4 @@ def list_guests(driver: Driver, request: ListGuests, handled: Callable[[Collecti
         )
         for host, guest in listed
     )
-    return Guests(guests, hosts)
+    return Guests(guests, tuple(by_host))

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import states
-from kilonova.virt.driver import Driver, GuestFailed, Inventory, Lifecycle, need
+from kilonova.virt.driver import Driver, GuestFailed, HypervisorUnreachable, Inventory, Lifecycle, need
 from kilonova.virt.host import HostState, Usage
 
 
@@ -45,13 +45,17 @@ class MemoryClaims:
 
     def _claim(self, host: str, state: HostState, server: str, needed: int) -> None:
         settings, pending = self._settings, self._pending.setdefault(host, {})
-        existing = {
-            guest.server for guest in need(self._driver, Lifecycle).guests(host) if guest.power_state != states.NOSTATE
-        }
+        try:
+            guests = need(self._driver, Lifecycle).guests(host)
+        except HypervisorUnreachable:  # one guest may be stuck; without the list, pending guests may count twice
+            guests = None
+        existing = {guest.server for guest in guests or () if guest.power_state != states.NOSTATE}
         used = self._inventory.usage([host]).get(host, Usage()).memory_mb
         used += sum(pending[other] for other in pending.keys() - existing - {server})
         ratio = settings.ram_allocation_ratio or settings.initial_ram_allocation_ratio
         free = int((state.memory_mb - settings.reserved_host_memory_mb) * ratio) - used
         if server not in existing and needed > free:
+            if guests is None:
+                raise HypervisorUnreachable
             raise GuestFailed(reason=f"the guest and its emulator need {needed} MiB of memory, and {free} are free")
         pending[server] = needed

@@ -6,8 +6,10 @@ and hashes of the host reports sent. This module knows neither driver nor bus; t
 
 from __future__ import annotations
 
+import os
 import sqlite3
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from datetime import UTC
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -17,10 +19,12 @@ import msgspec
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId
 from kilonova.core import clock, ids
+from kilonova.core.errors import KilonovaError
 from kilonova.sql.local_store import LocalStore
 
 KEPT_COMMANDS = 20_000  # results and fencing epochs to retain; far more than active workflows can need
 
+FILE_NAME = "agent.db"
 FORMAT = 1  # of agent.db; raise it with a change that earlier releases would misread
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
@@ -47,7 +51,7 @@ class AgentState:
     """The agent's SQLite state file, `agent.db`. Methods raise the errors of `sql.local_store`."""
 
     def __init__(self, directory: str | Path, synchronous: str = "normal") -> None:
-        path = Path(directory) / "agent.db"
+        self._path = path = Path(directory) / FILE_NAME
         path.parent.mkdir(parents=True, exist_ok=True)
         self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
 
@@ -59,6 +63,12 @@ class AgentState:
         epoch = max(int(self.get_value("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
         self.set_value("epoch", str(epoch))
         return epoch
+
+    def probe(self) -> None:
+        """Return once the state file and its file system have responded, even with an error."""
+        with suppress(OSError, KilonovaError):
+            os.statvfs(self._path)  # no cache answers this on NFS
+            self.get_value("epoch")
 
     def get_agent_id(self, prefix: str) -> str:
         """Return the agent's id, generating it on first use from `prefix` and eight random hex digits."""

@@ -2,7 +2,7 @@
 
 A report takes two calls. The first gets the version of the server's database row. The agent then reads the guest's
 state again, and sends it with that version. The conductor stores the state only if the row is unchanged. So a late
-report never overwrites a workflow's newer change.
+report never overwrites a workflow's newer change. Unless the driver is `quick`, each guest has its own thread.
 """
 
 from __future__ import annotations
@@ -10,17 +10,20 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from kilonova.bus import calls
 from kilonova.bus.calls import GuestChanged
 from kilonova.bus.interface import Bus
-from kilonova.core.errors import KilonovaError
+from kilonova.core.concurrency.keyed_pool import KeyedPool
+from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.virt.driver import Driver, GuestNotFound, GuestState, HypervisorUnreachable, Lifecycle, need
 
 LOG = logging.getLogger(__name__)
 
 _RETRY_INTERVAL: Final = 1.0  # seconds
+_THREADS: Final = 32
 
 
 class PowerStateReporter:
@@ -30,6 +33,8 @@ class PowerStateReporter:
         self._bus, self._driver, self._wake = bus, driver, wake
         self._lock = threading.Lock()
         self._reasons: dict[tuple[str, str], str] = {}  # by host and server
+        self._reporting = KeyedPool("agent-changes", 0 if driver.quick else _THREADS, service="agent")
+        self._is_conductor_down = False  # in this round
 
     def on_change(self, host: str, guest: GuestState, reason: str) -> None:
         """Queue a guest's power state change. This is the callback for `Watch.watch`."""
@@ -43,18 +48,32 @@ class PowerStateReporter:
 
         A change remains queued if its server is busy, or the conductor or hypervisor is unreachable.
         """
+        self._is_conductor_down = False
         with self._lock:
-            waiting, self._reasons = self._reasons, {}
+            waiting = list(self._reasons)
+        for key in waiting:
+            self._reporting.submit(key, partial(self._send_one, *key))
+        return _RETRY_INTERVAL if self._reporting or self._reasons else None
+
+    def close(self) -> None:
+        """End the threads."""
+        self._reporting.close()
+
+    def _send_one(self, host: str, server: str) -> None:
+        with self._lock:
+            reason = None if self._is_conductor_down else self._reasons.pop((host, server), None)
+        if reason is None:
+            return
+        is_settled = False
         try:
-            for (host, server), reason in list(waiting.items()):
-                if self._report(host, server, reason):
-                    del waiting[host, server]
+            is_settled = self._report(host, server, reason)
         except KilonovaError as error:
-            LOG.warning("Failed to report the changes of %s guests; will retry: %s", len(waiting), error.text)
+            LOG.warning("Failed to report the change of guest %s; will retry: %s", server, error.text)
+            self._is_conductor_down |= isinstance(error, Unavailable)
         finally:
-            with self._lock:
-                self._reasons = waiting | self._reasons
-        return _RETRY_INTERVAL if waiting else None
+            if not is_settled:
+                with self._lock:
+                    self._reasons.setdefault((host, server), reason)
 
     def _report(self, host: str, server: str, reason: str) -> bool:
         def report(version: int | None) -> calls.GuestChangedReply:

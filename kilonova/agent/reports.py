@@ -1,8 +1,8 @@
-"""Sends the agent's heartbeats and its hosts' resource reports to the conductor.
+"""Sends the resource reports of an agent's hosts to the conductor.
 
 All hosts are reported at the first start, and later only changed hosts: a hash of each host's last accepted report is
-stored across restarts. A message has at most 500 hosts, and one heartbeat covers all hosts of an agent process.
-So does one message with metrics. Placement is updated by `resource_tracker`, not here.
+stored across restarts. A message has at most 500 hosts, except one with metrics, which covers all.
+Placement is updated by `resource_tracker`, not here.
 """
 
 from __future__ import annotations
@@ -10,25 +10,22 @@ from __future__ import annotations
 import threading
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import timedelta
 
 from kilonova.agent import inventory
 from kilonova.agent.claims import NO_FREE_RESOURCES, Claims, FreeResources
 from kilonova.agent.cpu_monitor import CpuMonitor
+from kilonova.agent.health import HostHealth
 from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import calls
-from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply
 from kilonova.bus.interface import Bus
 from kilonova.bus.resource_reports import HostReport, HostReports
-from kilonova.core import clock
-from kilonova.core.clock_skew import ClockSkewMonitor
+from kilonova.core import host_faults
 from kilonova.core.liveness import SERVICE_VERSION
-from kilonova.virt.driver import Driver, Health, Inventory, need, offers, silent_hosts
+from kilonova.virt.driver import Driver, Inventory, need
 from kilonova.virt.host import HostState, Usage
 
 BATCH_SIZE = 500
-_MAX_LATENCY = 1.0  # seconds: a slower response is too imprecise to measure clock skew
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +38,7 @@ class ReportResult:
 
 
 class Reporter:
-    """Sends an agent's heartbeats and host reports to the conductor.
+    """Sends an agent's host reports to the conductor.
 
     Methods raise the errors of `Bus.call`. A failed report is not lost, only delayed.
     """
@@ -55,12 +52,12 @@ class Reporter:
         state: AgentState,
         settings: AgentSettings,
         claims: Claims,
+        health: HostHealth,
     ) -> None:
         self._agent, self._epoch, self._bus, self._state, self._settings = agent, epoch, bus, state, settings
         self._inventory, self._claims = need(driver, Inventory), claims
-        self._driver = driver
+        self._health = health
         self._monitor = CpuMonitor(driver) if settings.compute_monitors else None
-        self._unreachable = frozenset[str]()  # hosts whose hypervisor was unreachable at the last heartbeat
         self._sending = threading.Lock()
         self._fingerprints = state.get_fingerprints("report")
         self._computed: dict[str, tuple[HostState, Usage, FreeResources, bytes]] = {}  # inputs and their fingerprint
@@ -68,27 +65,11 @@ class Reporter:
         self._changed: set[str] = set()
         self._refused: set[str] = set()
         self._muted = self._full = frozenset[str]()
-        self._skew = ClockSkewMonitor("this host", "the control plane's")
 
-    def send_heartbeat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> HeartbeatReply:
-        """Send a heartbeat to the conductor, and return its reply.
-
-        in_hand: the ids of the commands that the agent is still running.
-        ask: request the list of disabled hosts.
-        first: ask whether the conductor has records of this agent's hosts.
-        """
-        serving = len(self._inventory.hosts()) - len(self._refused)
-        unreachable = silent_hosts(self._driver)
-        ask = ask or bool(unreachable or self._unreachable)
-        reported = tuple(sorted(unreachable)) if ask and offers(self._driver, Health) else None
-        sent, before = clock.utcnow(), clock.monotonic()
-        beat = AgentHeartbeat(self._agent, self._epoch, serving, in_hand, ask, first, reported)
-        reply = self._bus.call(calls.agent_beat, beat)
-        self._unreachable = unreachable
-        elapsed = clock.monotonic() - before
-        if reply.time is not None and elapsed < _MAX_LATENCY:
-            self._skew.record(sent + timedelta(seconds=elapsed / 2) - reply.time)
-        return reply
+    @property
+    def refused_count(self) -> int:
+        """The number of hosts that the conductor has refused."""
+        return len(self._refused)
 
     def reset_fingerprints(self) -> None:
         """Forget which host reports were sent, so that all are sent again after the conductor has lost them."""
@@ -130,7 +111,8 @@ class Reporter:
         """
         for start in range(0, len(hosts), BATCH_SIZE):
             with self._sending:  # a record must not overtake a newer one of the same host
-                batch = self._build_batch(hosts[start : start + BATCH_SIZE], always=always)
+                with self._health.watch():
+                    batch = self._build_batch(hosts[start : start + BATCH_SIZE], always=always)
                 result = self._send(batch) if batch else None
             if result is not None:
                 yield result
@@ -140,14 +122,19 @@ class Reporter:
         if self._monitor is None:
             return
         with self._sending:
-            omitted = self._muted | self._unreachable
+            omitted = self._muted | self._list_hung_hosts()
             metrics = self._monitor.measure(host for host in hosts if host not in omitted)
             if metrics.values:
                 self._bus.call(calls.host_reports, HostReports(self._agent, self._epoch, SERVICE_VERSION, (), metrics))
 
+    def _list_hung_hosts(self) -> set[str]:
+        return {host for host, fault in self._health.get_faults().items() if fault != host_faults.BLOCKED}
+
     def _build_batch(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
-        omitted = self._muted | {host for host in self._unreachable if host in self._fingerprints}
-        hosts = [host for host in hosts if host not in omitted]
+        postponed = {host for host in self._list_hung_hosts().intersection(hosts) if host in self._fingerprints}
+        with self._lock:
+            self._changed |= postponed
+        hosts = [host for host in hosts if host not in self._muted and host not in postponed]
         usage, free_by_host = self._inventory.usage(hosts), self._claims.get_free_resources(hosts)
         batch = []
         for host in hosts:

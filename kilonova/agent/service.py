@@ -2,7 +2,7 @@
 
 It connects the modules of `agent` and orders their startup: send a heartbeat, register the first hosts with the
 conductor and Placement, become ready, then register the other hosts. It reaches the control plane only through RPC and
-the Placement API.
+the Placement API. Heartbeats have a thread of their own (`agent.heartbeat`).
 """
 
 from __future__ import annotations
@@ -30,6 +30,8 @@ from kilonova.agent.consoles import open_console
 from kilonova.agent.copied_providers import CopiedProviderTracker
 from kilonova.agent.dispatch import Dispatcher
 from kilonova.agent.evacuated_guests import EvacuatedGuests
+from kilonova.agent.health import HostHealth
+from kilonova.agent.heartbeat import RETRY_DELAYS, Heartbeat, HeartbeatHooks
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.key_checks import KeyChecks
 from kilonova.agent.live_migration import LiveMigrations
@@ -62,7 +64,7 @@ from kilonova.bus.live_migration import steer_migration
 from kilonova.bus.port_devices import choose_port_devices
 from kilonova.core import clock, readiness, seeded_random
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, KilonovaError, Unavailable
+from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.core.metrics import Sample
 from kilonova.virt.driver import (
     Driver,
@@ -79,8 +81,8 @@ from kilonova.virt.driver import (
 
 LOG = logging.getLogger(__name__)
 
-_RETRY_DELAYS: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0)  # seconds between tries to reach a conductor at start
-_DISABLED_POLL_INTERVAL: Final = 60.0  # seconds: how long a lost `refresh_hosts` may leave a disabled trait wrong
+_PROBE_INTERVAL: Final = 5.0  # seconds, unless `report_interval` is shorter
+_ON_DEMAND: Final = float("inf")
 _COMPARE_INTERVAL: Final = 600.0  # seconds: how long until a manually deleted provider is recreated
 _RESOURCES_INTERVAL: Final = 60.0  # seconds, when `update_resources_interval` is 0
 _PRUNE_INTERVAL: Final = 300.0
@@ -113,7 +115,8 @@ class Agent:
         tracker = CopiedProviderTracker if settings.copied_providers else ResourceTracker
         self._tracker = tracker(placement, driver, self._state, settings)
         self._claims = Claims(driver, settings, placement, self._tracker.get_adopted_cards)
-        self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
+        self._health = HostHealth(driver, self._hosts, self._state, lambda: self._periodic.run_soon("beat"))
+        self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims, self._health)
         self._tracker.on_cards_adopted = self._reporter.mark_changed  # a report names the providers of its cards
         self._dispatcher = Dispatcher(
             bus,
@@ -129,11 +132,18 @@ class Agent:
         self._evacuated = EvacuatedGuests(driver, lambda: self._periodic.run_soon("beat"))
         self._image_caching = ImagePrecacher(driver)
         self._migrations = LiveMigrations(bus, settings, lambda: self._periodic.run_soon("resume"))
+        hooks = HeartbeatHooks(
+            count_hosts=lambda: len(self._hosts) - self._reporter.refused_count,
+            list_in_flight=self._dispatcher.list_in_flight,
+            get_faults=self._health.get_faults,
+            wake=lambda task: self._periodic.run_soon(task),
+            on_superseded=self._stop_accepting,
+        )
+        self._heartbeat = Heartbeat(agent_id, self.epoch, bus, self._evacuated, hooks)
         self._periodic = PeriodicTasks(self._build_tasks())
         self._registered = threading.Event()
         self._all_queued = False  # for the tracker
-        self._failures = 0
-        self._ask_at = self._acknowledged_at = clock.monotonic()
+        self._must_register, self._failures = True, 0
         self._refresh: set[str] = set()
         self._lock = threading.Lock()
         self._before: Callable[[str, Any], float] = lambda command, request: 0.0
@@ -188,13 +198,17 @@ class Agent:
         """Return OK if the hosts are registered and up, otherwise the cause. down_time: as `service_down_time`."""
         if not self._registered.is_set():
             return "the hosts are not registered yet"
-        age = clock.monotonic() - self._acknowledged_at
+        age = clock.monotonic() - self._heartbeat.acknowledged_at
         return readiness.OK if age <= down_time else f"no heartbeat was acknowledged for {age:.0f} seconds"
+
+    def probe_hypervisors(self) -> str:
+        """Return OK if no host has a fault, otherwise the names of the faults."""
+        return ", ".join(sorted(set(self._health.get_faults().values()))) or readiness.OK
 
     def read_gauges(self) -> Iterable[Sample]:
         """Return the current values of the agent's gauges. Pass this method to `Meters.watch`."""
         return (
-            (metrics.HEARTBEAT_AGE, clock.monotonic() - self._acknowledged_at),
+            (metrics.HEARTBEAT_AGE, clock.monotonic() - self._heartbeat.acknowledged_at),
             (metrics.COMMANDS, len(self._dispatcher.list_in_flight())),
         )
 
@@ -203,6 +217,8 @@ class Agent:
         self._stop_accepting()
         self._image_caching.stop()
         self._dispatcher.stop()
+        self._changes.close()
+        self._evacuated.close()
         self._tracker.stop()
         self._state.close()
 
@@ -240,8 +256,11 @@ class Agent:
         returned = self._reporter.set_muted(hosts)
         if returned:
             self._apply_results(self._reporter.report(sorted(returned), always=True))
-            self._ask_at = clock.monotonic()  # for the servers that were evacuated meanwhile
-            self._periodic.run_soon("beat")
+            self._heartbeat.ask_soon()  # for the servers that were evacuated meanwhile
+
+    def set_hung(self, hosts: Collection[str]) -> None:
+        """Report the hypervisors of these hosts, and no others, as unreachable. For fault injection."""
+        self._health.inject(hosts)
 
     def stop_all_guests(self, host: str) -> None:
         """Force off all guests of a host, as the loss of its power would. For fault injection."""
@@ -278,7 +297,7 @@ class Agent:
         return Connector(dict(connector), self._settings.my_shared_fs_storage_ip)
 
     def _list_guests(self, _ctx: Context, request: ListGuests) -> Guests:
-        return list_guests(self._driver, request, self._state.get_last_workflows)
+        return list_guests(self._driver, request, self._state.get_last_workflows, self._health.get_faults())
 
     def _remove_guests(self, _ctx: Context, request: RemoveGuests) -> None:
         for guest in self._filter_unchanged(request.guests):
@@ -329,11 +348,16 @@ class Agent:
 
     def _build_tasks(self) -> tuple[Task, ...]:
         resources = self._settings.update_resources_interval
+        interval, commands = self._settings.report_interval, "agent-commands"
         tasks = [
-            Task("beat", self._settings.report_interval, self._heartbeat, at_start=True),
-            Task("refresh", float("inf"), self._send_refresh),
-            Task("resume", float("inf"), self._dispatcher.resume),
-            Task("changes", float("inf"), self._changes.send),
+            Task("health", min(interval, _PROBE_INTERVAL), self._health.probe, thread="agent-health"),
+            Task("beat", interval, self._heartbeat.send, at_start=True, thread="agent-heartbeat"),
+            Task("log", _ON_DEMAND, self._heartbeat.write_log, thread=commands),
+            Task("evacuated", _ON_DEMAND, self._evacuated.force_off, thread=commands),
+            Task("report", _ON_DEMAND, self._report),
+            Task("refresh", _ON_DEMAND, self._send_refresh),
+            Task("resume", _ON_DEMAND, self._dispatcher.resume, thread=commands),
+            Task("changes", _ON_DEMAND, self._changes.send, thread=commands),
             Task("prune", _PRUNE_INTERVAL, self._prune),
         ]
         if resources >= 0 and self._settings.periodic_enable:
@@ -341,44 +365,30 @@ class Agent:
             tasks.append(Task("compare", _COMPARE_INTERVAL, self._compare))
         return tuple(tasks)
 
-    def _heartbeat(self) -> float | None:
-        """Send a heartbeat and pending reports, and register all hosts after the first success.
+    def _report(self) -> float | None:
+        """Act on the replies to heartbeats, and send pending reports; after the first reply, register all hosts.
 
         Returns a short retry delay while the conductor is unreachable at startup.
         """
-        first = not self._registered.is_set()
-        awaited = self._evacuated.is_awaited
-        ask = first or awaited or self._failures > 0 or clock.monotonic() >= self._ask_at
         try:
-            self._evacuated.begin_heartbeat()
-            reply = self._reporter.send_heartbeat(self._dispatcher.list_in_flight(), ask=ask, first=first)
-            if ask or reply.evacuated:
-                self._evacuated.update(reply.evacuated)
-            if awaited:
-                self.resume()
-            self._acknowledged_at = clock.monotonic()
-            if reply.disabled is not None:
-                self._ask_at = clock.monotonic() + _DISABLED_POLL_INTERVAL
-                self._tracker.set_disabled(self._hosts, reply.disabled)
-            if reply.unknown:
+            replies = self._heartbeat.take_replies()
+            if replies is not None and replies.unknown:
+                self._must_register = True
                 self._reporter.reset_fingerprints()
-            if reply.unknown or first:
+            if replies is not None and replies.disabled is not None:
+                with self._health.watch():
+                    self._tracker.set_disabled(self._hosts, replies.disabled)
+            if self._must_register:
                 self._register_hosts()
             else:
                 self._apply_results(self._reporter.report_changed())
         except Unavailable as error:
             self._failures += 1
             if self._failures == 1:
-                LOG.warning("The agent %s cannot report: %s", self.id, error.text)
-            early = _RETRY_DELAYS[min(self._failures, len(_RETRY_DELAYS)) - 1]
-            return early if not self._registered.is_set() else None
+                LOG.warning("The agent %s cannot report its hosts: %s", self.id, error.text)
+            return None if self._registered.is_set() else RETRY_DELAYS[min(self._failures, len(RETRY_DELAYS)) - 1]
         except GuestUnharmed as error:
             LOG.error("The driver cannot say what the hosts of agent %s are doing: %s", self.id, error.text)
-            return None
-        except Conflict as error:
-            LOG.error("The agent %s takes no more commands: %s", self.id, error.text)
-            self._stop_accepting()
-            return None
         self._failures = 0
         return None
 
@@ -395,7 +405,7 @@ class Agent:
             LOG.info("The agent %s serves %s hosts (epoch %s)", self.id, len(self._hosts), self.epoch)
         self._registered.set()
         self._tracker.update(others)
-        self._all_queued = True
+        self._all_queued, self._must_register = True, False
 
     def _send_refresh(self) -> float | None:
         with self._lock:
@@ -409,6 +419,7 @@ class Agent:
             with self._lock:
                 self._refresh |= requested
             return self._settings.report_interval
+        self._heartbeat.forget_disabled()
         return None
 
     def _apply_results(self, results: Iterable[ReportResult]) -> None:
@@ -421,7 +432,8 @@ class Agent:
         """Send any changes in the hosts' resources to the conductor and to Placement, and new metrics."""
         if self._registered.is_set():
             self._apply_results(self._reporter.report(self._hosts))
-            self._tracker.update(self._hosts)
+            with self._health.watch():
+                self._tracker.update(self._hosts)
             self._reporter.report_metrics(self._hosts)
         return None
 

@@ -145,7 +145,7 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
     """The heartbeat that an agent process sends to the conductor.
 
     in_hand: the ids of the commands that the agent is running. hosts: the number of hosts that it serves. silent: the
-    hosts whose hypervisor is unreachable; None means unchanged.
+    hosts that have a fault; None means unchanged. faults: their `core.host_faults`, which earlier releases omit.
 
     ask: requests the list of the agent's disabled hosts. first: the agent has not reported its hosts since it started,
     and asks whether the conductor has records of exactly these hosts.
@@ -158,6 +158,7 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
     ask: bool = False
     first: bool = False
     silent: tuple[str, ...] | None = None
+    faults: dict[str, str] = {}
 
 
 class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -17,7 +17,7 @@ from kilonova.cells.cell_databases import API, CELL0, Cells
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.ha.transitions import NEEDS_OPERATOR
-from kilonova.core import clock, liveness
+from kilonova.core import clock, host_faults, liveness
 from kilonova.db.queries import cloud_overview, cloud_status, host_recoveries, journal, services
 from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
@@ -69,8 +69,8 @@ class _Reader:
         }
 
     def _iter_unavailable_hosts(self, connection: Connection, hosts: Sequence[Service]) -> Iterator[Doc]:
-        """Yield the hosts that are down or disabled; the enabled ones first, because nobody expects them to be."""
-        rows = [row for row in hosts if row.disabled or not row.is_up(self.now, self.down_time)]
+        """Yield the hosts that are down, disabled or faulty; the enabled ones first, which nobody expects here."""
+        rows = [row for row in hosts if row.disabled or row.fault or not row.is_up(self.now, self.down_time)]
         rows = sorted(rows, key=lambda row: (row.disabled, row.is_up(self.now, self.down_time), row.host))[:MAX_HOSTS]
         if not rows:
             return
@@ -84,6 +84,7 @@ class _Reader:
                 "state": self._get_state(row),
                 "disabled": row.disabled,
                 "reason": row.disabled_reason,
+                "fault": row.fault and host_faults.describe(row.fault),
                 "drain": status if row.disabled and kind.endswith("drain") else None,
                 "servers": servers.get(row.host, 0),
                 "last_heartbeat": clock.iso_z(row.last_seen_up),

@@ -21,7 +21,7 @@ from kilonova.compute.notifications import resources
 from kilonova.compute.servers import actions, migration_setup, resize
 from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.migration_setup import Move
-from kilonova.core import clock, ids, states
+from kilonova.core import clock, host_faults, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Forbidden, NotFound
 from kilonova.core.image_properties import is_true
@@ -187,6 +187,12 @@ def takes_servers(api: ApiContext, service: Service) -> bool:
     return not service.disabled and service.is_up(clock.utcnow(), api.settings.service_down_time)
 
 
+def _get_drain_reason(service: Service) -> str:
+    """Return the operator's reason, if any. With that of a fault, the host would be enabled when the fault ends."""
+    is_automatic = service.disabled_reason in host_faults.DISABLED_REASONS
+    return "drained" if is_automatic else service.disabled_reason or "drained"
+
+
 def _load_servers(database: Database, host: str) -> list[Server]:
     return sorted(servers.list_on_host(database, host), key=lambda server: server.id)
 
@@ -277,7 +283,7 @@ def start(
     batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel, members), KINDS[kind].inwards
     with cell.database.write() as connection:
         # Update the service first: its row lock serializes concurrent requests.
-        set_disabled(connection, service.id, disabled=not inwards, reason=service.disabled_reason or "drained")
+        set_disabled(connection, service.id, disabled=not inwards, reason=_get_drain_reason(service))
         earlier = move_batches.list_for_host(connection, batch.host)
         if earlier and earlier[-1].status in UNFINISHED:
             raise BatchStatusConflict(do=kind, kind=earlier[-1].kind, host=host, status=earlier[-1].status)

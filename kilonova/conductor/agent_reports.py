@@ -24,8 +24,9 @@ from kilonova.conductor import guest_power_events, host_notifications
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
+from kilonova.core.host_faults import UNREACHABLE, describe
 from kilonova.core.server import Server
-from kilonova.db.queries import host_metrics, host_recoveries, hosts, migrations, servers
+from kilonova.db.queries import host_faults, host_metrics, host_recoveries, hosts, migrations, servers
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)
@@ -107,10 +108,7 @@ class AgentReports:
         if self._on_heartbeat is not None:
             self._on_heartbeat(message.agent, message.epoch, message.in_hand)
         if message.silent is not None:
-            changed = hosts.disable_unreachable(self._cell, message.agent, message.silent)
-            self._notify_scheduler(changed)
-            host_notifications.send_unreachable(self._notifications, self._cell, set(changed) & set(message.silent))
-            send_compute_services(self._notifications, "update", self._cell, changed)
+            self._store_faults(message.agent, {host: message.faults.get(host, UNREACHABLE) for host in message.silent})
         unknown = message.first and not hosts.check_host_count(self._cell, message.agent, message.hosts)
         if not message.ask:
             return HeartbeatReply(unknown=unknown, time=clock.utcnow())
@@ -119,6 +117,17 @@ class AgentReports:
             fenced = host_recoveries.list_fenced_guests(connection, message.agent)  # first: they become evacuated
             evacuated = tuple(dict.fromkeys((*fenced, *migrations.list_evacuated_guests(connection, message.agent))))
         return HeartbeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
+
+    def _store_faults(self, agent: str, faults: dict[str, str]) -> None:
+        changes = host_faults.store(self._cell, agent, faults)
+        for host in changes.begun:
+            LOG.error("Host %s gets no new servers: %s", host, describe(faults[host]))
+        for host in changes.ended:
+            LOG.info("The fault of host %s has ended", host)
+        self._notify_scheduler(changes.switched)
+        unreachable = [host for host in changes.begun if faults[host] == UNREACHABLE]
+        host_notifications.send_unreachable(self._notifications, self._cell, unreachable)
+        send_compute_services(self._notifications, "update", self._cell, changes.switched)
 
     def _handle_guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
         """Handle a guest state change from an agent of the previous release, which reports it only once."""

@@ -11,7 +11,7 @@ from typing import Final
 from kilonova.cells.cell_databases import API, CELL0
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cloud_status import get_database_label
-from kilonova.core import clock, liveness
+from kilonova.core import clock, host_faults, liveness
 from kilonova.core.metrics import Metric, Sample
 from kilonova.db.queries import cloud_status
 from kilonova.db.queries.hosts import COMPUTE
@@ -23,6 +23,13 @@ HOSTS: Final = Metric(
     "gauge",
     "Compute hosts by state (`up`, `down`) and status (`enabled`, `disabled`), as in the os-services API.",
     ("cell", "state", "status"),
+)
+HOST_FAULTS: Final = Metric(
+    "kilonova_host_faults",
+    "gauge",
+    "Compute hosts that are up but get no new servers, because their hypervisor or storage hangs. `fault` is"
+    f" one of {', '.join(f'`{name}`' for name in host_faults.DESCRIPTIONS)}.",
+    ("cell", "fault"),
 )
 SERVICES: Final = Metric(
     "kilonova_services",
@@ -44,7 +51,7 @@ OLDEST_WORKFLOW: Final = Metric(
     ("cell", "workflow"),
 )
 
-METRICS: Final = (HOSTS, SERVICES, WORKFLOWS, OLDEST_WORKFLOW)
+METRICS: Final = (HOSTS, HOST_FAULTS, SERVICES, WORKFLOWS, OLDEST_WORKFLOW)
 
 _STATES: Final = ("up", "down")
 _WORKFLOW_STATES: Final = {
@@ -67,14 +74,18 @@ def collect(api: ApiContext, name: str) -> list[Sample]:
 def _iter_service_samples(connection: Connection, down_time: float, cell: str) -> Iterator[Sample]:
     hosts = Counter(dict.fromkeys(product(_STATES, ("enabled", "disabled")), 0))
     services = Counter(dict.fromkeys(product(("nova-conductor", "nova-scheduler"), _STATES), 0))
+    faults = Counter(dict.fromkeys(host_faults.DESCRIPTIONS, 0))
     now = clock.utcnow()
     for row in cloud_status.count_services(connection):
         state = "up" if liveness.is_up(row.up_at, now, down_time, forced_down=row.forced_down) else "down"
         if row.binary == COMPUTE:
             hosts[state, "disabled" if row.disabled else "enabled"] += row.number
+            if row.fault and state == "up":
+                faults[row.fault] += row.number
         else:
             services[row.binary, state] += row.number
     yield from ((HOSTS, number, cell, *labels) for labels, number in hosts.items())
+    yield from ((HOST_FAULTS, number, cell, fault) for fault, number in faults.items())
     yield from ((SERVICES, number, cell, *labels) for labels, number in services.items())
 
 

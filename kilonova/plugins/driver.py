@@ -64,6 +64,7 @@ from kilonova.virt.driver import (
     offers,
     silent_hosts,
 )
+from kilonova.virt.health_details import HealthDetails, HostFault
 from kilonova.virt.host import CellFacts, DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.live_migration import CannotMigrate, Intervention, LiveMigration, MigrationAborted
 
@@ -74,7 +75,8 @@ __all__ = [
     "DeviceAddress", "Devices",
     "Diagnostics", "Disk", "DiskUse", "Driver", "DriverData", "FixedIp", "Forbidden", "Gone", "GuestAborted",
     "GuestDiagnostics", "GuestFailed", "GuestNotFound", "GuestNotRunning", "GuestOff", "GuestSpec", "GuestState",
-    "GuestUnharmed", "Health", "HostIdentity", "HostState", "HostUnknown", "HypervisorUnreachable", "Image",
+    "GuestUnharmed", "Health", "HealthDetails", "HostFault",
+    "HostIdentity", "HostState", "HostUnknown", "HypervisorUnreachable", "Image",
     "ImageCache", "ImageData", "Intervention", "Invalid", "Inventory", "Keep", "KilonovaError", "Lifecycle",
     "LiveMigration", "Memory", "MigrationAborted", "Nic", "NotFound", "NotInDriver", "OverQuota", "Passwords",
     "PciDevice", "Phase", "Pinning", "Plan", "PowerTarget", "Progress", "Quiescing", "RemoteConsoles", "Rescue",

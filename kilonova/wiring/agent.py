@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
@@ -11,11 +12,14 @@ from kilonova.agent.image_sources import AgentSources
 from kilonova.agent.persistent_state import load_agent_id
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
+from kilonova.agent.startup_heartbeat import StartupHeartbeat
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
+from kilonova.conf.load import ConfigError
 from kilonova.core import liveness
-from kilonova.core.readiness import OK, UNREACHABLE, Check
-from kilonova.virt.driver import Driver, silent_hosts
+from kilonova.core.readiness import OK, Check
+from kilonova.virt.driver import Driver, HypervisorUnreachable
+from kilonova.virt.health_details import read_faults
 from kilonova.wiring.broker import build_broker_check, open_bus
 from kilonova.wiring.drivers import LIBVIRT, open_driver
 from kilonova.wiring.key_manager import create_key_checks
@@ -24,7 +28,25 @@ from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.service_users import ServiceUsers
 
 
-def create_agent_service(conf: Any) -> Cloud:
+class AgentBuilder:
+    """Assembles an agent process, in several attempts if need be, and sends heartbeats until it has started."""
+
+    def __init__(self) -> None:
+        self._heartbeat: StartupHeartbeat | None = None
+
+    def __call__(self, conf: Any) -> Cloud:
+        """Make one attempt. Raises Unavailable to retry, also if a registered host's hypervisor does not answer."""
+        if self._heartbeat is None:
+            self._heartbeat = StartupHeartbeat(partial(open_bus, conf), Path(conf.state_path), conf.report_interval)
+        try:
+            return create_agent_service(conf, self._heartbeat.close)
+        except ConfigError as error:
+            if self._heartbeat.has_hosts and isinstance(error.__cause__, HypervisorUnreachable):
+                raise HypervisorUnreachable(str(error)) from error
+            raise
+
+
+def create_agent_service(conf: Any, before_start: Callable[[], None] = lambda: None) -> Cloud:
     """Assemble an agent process with the configured driver.
 
     The agent talks to its cell's message bus, Placement and the image service.
@@ -50,6 +72,7 @@ def create_agent_service(conf: Any) -> Cloud:
 
     def start() -> None:
         bus.connect()
+        before_start()
         host_agent.start()
 
     guards = (
@@ -60,7 +83,7 @@ def create_agent_service(conf: Any) -> Cloud:
     down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
     checks = (
         build_broker_check(bus),
-        build_hypervisor_check(driver),
+        Check("hypervisor", host_agent.probe_hypervisors),
         Check("conductor", partial(host_agent.probe_conductor, down_time)),
     )
     meters = create_meters(conf, metrics.METRICS)
@@ -70,4 +93,4 @@ def create_agent_service(conf: Any) -> Cloud:
 
 def build_hypervisor_check(driver: Driver) -> Check:
     """Return the check that a driver reaches the hypervisors of all its hosts."""
-    return Check("hypervisor", lambda: UNREACHABLE if silent_hosts(driver) else OK)
+    return Check("hypervisor", lambda: ", ".join(sorted(set(read_faults(driver).values()))) or OK)

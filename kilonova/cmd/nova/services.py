@@ -147,9 +147,9 @@ def _apply_proxy_options(program: Program, conf: Any, arguments: argparse.Namesp
 
 def _choose_builder(program: Program, arguments: argparse.Namespace) -> Callable[[Any], Cloud]:
     if program.service == "agent":
-        from kilonova.wiring.agent import create_agent_service
+        from kilonova.wiring.agent import AgentBuilder
 
-        return create_agent_service
+        return AgentBuilder()
     if program.service == "conductor":
         from kilonova.wiring.conductor import create_conductor_service
 

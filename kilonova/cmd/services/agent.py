@@ -16,4 +16,4 @@ def run(arguments: argparse.Namespace) -> int:
     """Run the agent until a signal stops it."""
     from kilonova.wiring import agent
 
-    return service_process.run("agent", arguments, lambda conf: agent.create_agent_service(conf))
+    return service_process.run("agent", arguments, agent.AgentBuilder())

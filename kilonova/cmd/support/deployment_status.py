@@ -61,7 +61,12 @@ def _find_host_problems(status: Doc) -> Iterator[str]:
     hosts = status["hosts"]
     if down := [row["name"] for row in hosts if row["state"] in _DOWN and (row["servers"] or not row["disabled"])]:
         yield f"Hosts are down: {format_list(down)}."
-    if automatic := [row["name"] for row in hosts if (row["reason"] or "").startswith("AUTO:")]:
+    faulty = {row["name"]: row["fault"] for row in hosts if row.get("fault") and row["state"] not in _DOWN}
+    for fault in sorted(set(faulty.values())):
+        yield f"No new servers go to {format_list([name for name in faulty if faulty[name] == fault])}: {fault}"
+    if automatic := [
+        row["name"] for row in hosts if (row["reason"] or "").startswith("AUTO:") and not row.get("fault")
+    ]:
         yield f"Hosts were disabled automatically: {format_list(automatic)}."
     if failed := [row["name"] for row in hosts if row["drain"] == "failed"]:
         yield f"Drains have failed: {format_list(failed)}."

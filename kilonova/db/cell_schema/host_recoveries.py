@@ -1,4 +1,4 @@
-"""The table of host recoveries: one row for each time that a host with high availability has stopped reporting."""
+"""The table of host recoveries: one row for each time that a host has stopped reporting, or an operator fences it."""
 
 import sqlalchemy as sa
 
@@ -21,5 +21,6 @@ host_recoveries = sa.Table(
     sa.Column("attempted_at", Timestamp),
     sa.Column("responds", sa.Boolean),
     *timestamps(),
+    sa.Column("ordered", sa.Boolean, nullable=False, server_default=sa.false()),
     sa.UniqueConstraint("host", "last_heartbeat", name="host_recoveries_host_heartbeat"),
 )

@@ -17,10 +17,11 @@ from kilonova.sql.engine import Database
 
 _S, _B = services.c, move_batches.c
 _SERVICE_COUNTS = (
-    sa.select(_S.binary, _S.disabled, _S.forced_down, SERVICE_UP_AT, sa.func.count())
+    sa.select(_S.binary, _S.disabled, _S.forced_down, SERVICE_UP_AT, sa.func.count(), _S.fault)
     .select_from(services.outerjoin(agents, agents.c.id == _S.agent))
     .where(_S.deleted.is_(False))
     .group_by(_S.binary, _S.disabled, _S.forced_down, _S.last_seen_up, agents.c.last_seen_up, agents.c.presumed_up_at)
+    .group_by(_S.fault)
 )
 _STATS = sa.select(compute_nodes.c.host, compute_nodes.c.stats)
 _OWN_RELEASES = sa.select(_S.id, _S.kilonova_release).where(_S.kilonova_release.is_not(None))
@@ -35,6 +36,7 @@ class ServiceCount(NamedTuple):
     forced_down: bool
     up_at: datetime | None
     number: int
+    fault: str | None
 
 
 class WorkflowCount(NamedTuple):

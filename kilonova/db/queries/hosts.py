@@ -25,7 +25,6 @@ from kilonova.sql.error_kinds import is_unreachable
 
 COMPUTE: Final = "nova-compute"
 _NEW_DISABLED_REASON: Final = "New compute services are disabled by the option enable_new_services."
-_UNREACHABLE_REASON: Final = "AUTO: The hypervisor does not answer."
 _CACHED_HOSTS: Final = 20_000
 _CACHE_SECONDS: Final = 10.0
 _INSERT_AGENT = agents.insert()
@@ -117,32 +116,6 @@ def record_heartbeat(db: Database, agent: str, epoch: int) -> HeartbeatResult:
 def list_disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
     """Return the agent's hosts with a disabled service."""
     return tuple(connection.execute(_DISABLED, {"agent": agent}).scalars())
-
-
-_AUTO_DISABLED = _DISABLED.where(services.c.disabled_reason == _UNREACHABLE_REASON)
-_SWITCH = services.update().where(
-    services.c.host.in_(sa.bindparam("hosts", expanding=True)),
-    services.c.agent == sa.bindparam("of_agent"),
-    services.c.deleted.is_(False),
-)
-_DISABLE = _SWITCH.where(services.c.disabled.is_(False)).values(disabled=True, disabled_reason=_UNREACHABLE_REASON)
-_ENABLE = _SWITCH.where(services.c.disabled_reason == _UNREACHABLE_REASON).values(disabled=False, disabled_reason=None)
-
-
-def disable_unreachable(db: Database, agent: str, unreachable_hosts: Collection[str]) -> list[str]:
-    """Disable the agent's hosts whose hypervisor is unreachable, and re-enable those that have recovered.
-
-    Hosts disabled by an operator stay disabled. Returns the hosts that may have changed.
-    """
-    with db.write() as connection:
-        before = set(connection.execute(_AUTO_DISABLED, {"agent": agent}).scalars())
-        for statement, hosts in (
-            (_DISABLE, set(unreachable_hosts) - before),
-            (_ENABLE, before - set(unreachable_hosts)),
-        ):
-            if hosts:
-                connection.execute(statement, {"hosts": sorted(hosts), "of_agent": agent})
-    return sorted(before ^ set(unreachable_hosts))
 
 
 def check_host_count(db: Database, agent: str, count: int) -> bool:

@@ -34,6 +34,7 @@ class Service:
     last_seen_up: the last heartbeat (of its agent, if it has one).
     up_at: the same, or a later time at which it was presumed up during a broker outage.
     updated_at: the last heartbeat or change.
+    fault: the one of `core.host_faults` that its agent has last reported, if any.
     """
 
     id: int
@@ -51,6 +52,7 @@ class Service:
     up_at: datetime | None
     created_at: datetime
     updated_at: datetime | None
+    fault: str | None = None
 
     def is_up(self, now: datetime, down_time: float) -> bool:
         """Return whether the service is up. down_time: heartbeat timeout in seconds."""
@@ -75,6 +77,7 @@ _SELECT = (
         SERVICE_UP_AT.label("up_at"),
         services.c.created_at,
         services.c.updated_at,
+        services.c.fault,
     )
     .select_from(services.outerjoin(agents, agents.c.id == services.c.agent))
     .where(services.c.deleted.is_(False))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,7 +14,7 @@ from kilonova.agent.memory_claims import MemoryClaims
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.conf.load import load
-from kilonova.virt.driver import GuestFailed
+from kilonova.virt.driver import GuestFailed, HypervisorUnreachable
 from kilonova.virt.host import HostState
 from kilonova.virt.simulated.driver import SimulatedDriver
 
@@ -46,3 +47,11 @@ def test_of_guests_that_come_at_once_only_those_that_fit_are_made(driver: Emulat
         pass
     with claims.claim(host, second):
         driver.start(host, second)
+
+
+def test_without_a_list_of_guests_one_that_fits_is_made_and_another_waits(driver, monkeypatch):
+    monkeypatch.setattr(driver, "guests", Mock(side_effect=HypervisorUnreachable))
+    claims, host = MemoryClaims(driver, SETTINGS), driver.hosts()[0]
+    first, second = (GuestSpec(name, name, name, "project", "user", 1, 192, 1) for name in "ab")
+    with claims.claim(host, first), pytest.raises(HypervisorUnreachable), claims.claim(host, second):
+        pass

@@ -13,7 +13,7 @@ from kilonova.agent import periodic
 from kilonova.cmd.main import script
 from kilonova.wiring.standalone import all_in_one
 all_in_one._READY_TIMEOUT = 3600
-periodic.PeriodicTasks._loop = lambda self: 1 / 0
+periodic.PeriodicTasks._loop = lambda self, thread: 1 / (thread != "agent-timetable")
 script()
 """
 
