@@ -54,6 +54,11 @@ def show_recovery(req: SchedulerRequest) -> dict[str, Any]:
     return {"recovery": _view(recoveries.get_latest(req.api, req.path["host"]))}
 
 
+def order_fencing(req: SchedulerRequest) -> dict[str, Any]:
+    """Fence a host whose hypervisor or storage hangs, and recover its servers."""
+    return {"recovery": _view(recoveries.order_fencing(req.api, req.ctx, req.path["host"]))}
+
+
 def give_order(req: SchedulerRequest) -> dict[str, Any]:
     """Confirm that a silent host is off, or repeat or cancel its recovery."""
     return {"recovery": _view(recoveries.give_order(req.api, req.ctx, req.path["host"], **req.body["recovery"]))}
@@ -95,5 +100,6 @@ OPS: Final = (
     Op("PUT", "/ha/modes", set_mode, policy=_RULE + "set_mode", body=_MODE, errors=(404,)),
     Op("GET", "/hosts/{host}/recovery-plan", show_plan, policy=_RULE + "plan", errors=(404, 503)),
     Op("GET", _RECOVERY, show_recovery, policy=_RULE + "recovery:show", errors=(404,)),
+    Op("POST", _RECOVERY, order_fencing, policy=_RULE + "recovery:fence", ok=202, errors=(404, 409)),
     Op("PUT", _RECOVERY, give_order, policy=_RULE + "recovery:order", body=_ORDER, errors=(404, 409)),
 )

@@ -29,6 +29,7 @@ _CLOUD_COMMANDS: Final = {
 _HOST_COMMANDS: Final = {
     "status": "show a host's latest recovery; without a host, list the modes and recoveries",
     "plan": "show where a host's servers would be recovered, and change nothing",
+    "fence": "power off a host whose hypervisor or storage hangs, with all its guests, and recover its servers",
     "confirm-off": "confirm that a silent host is powered off, and recover its servers",
     "retry": "repeat a recovery that has left servers behind, or was cancelled",
     "cancel": "end a recovery after the running evacuations have finished",
@@ -44,7 +45,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
     for name, text in (_MODE_COMMANDS | _CLOUD_COMMANDS | _HOST_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-        child.set_defaults(host=None, wait=name in ("confirm-off", "retry", "cancel"))
+        child.set_defaults(host=None, wait=name in ("fence", "confirm-off", "retry", "cancel"))
         if name in _MODE_COMMANDS:
             target = child.add_mutually_exclusive_group(required=True)
             target.add_argument("host", metavar="HOST", nargs="?", help="the host's name")
@@ -97,7 +98,8 @@ def _build_mode(arguments: argparse.Namespace) -> Document:
 
 
 def _run_for_recovery(arguments: argparse.Namespace, call: Call, path: str) -> int:
-    request = ("GET", path) if arguments.do == "status" else ("PUT", path, {"recovery": {"order": arguments.do}})
+    order = ("PUT", path, {"recovery": {"order": arguments.do}})
+    request = {"status": ("GET", path), "fence": ("POST", path)}.get(arguments.do, order)
     recovery, last_summary = call(*request)["recovery"], ""
     try:
         while arguments.wait and recovery["status"] in ("suspected", "fencing", "evacuating"):

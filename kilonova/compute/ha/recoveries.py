@@ -1,4 +1,4 @@
-"""An operator's view of host recoveries, and the orders that confirm, repeat or cancel one."""
+"""An operator's view of host recoveries, and the orders that open, confirm, repeat or cancel one."""
 
 from __future__ import annotations
 
@@ -10,11 +10,13 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.ha import transitions
+from kilonova.compute.ha import modes, transitions
+from kilonova.core import clock, host_faults, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.db.queries import host_recoveries, move_batches
-from kilonova.db.queries.host_recoveries import EVACUATING, OPEN, PENDING, Recovery
+from kilonova.db.queries import hosts as host_rows
+from kilonova.db.queries.host_recoveries import EVACUATING, OPEN, PENDING, Event, Recovery
 from kilonova.db.queries.move_batches import Member
 from kilonova.sql.connection import Connection
 
@@ -29,6 +31,12 @@ class RecoveryConflict(Conflict):
     """The state of a recovery or of its host does not allow an operator's order."""
 
     code, message = "recovery_conflict", "The recovery of host {host} is {status}, and cannot take this order: {why}."
+
+
+class FencingRefused(Conflict):
+    """The state of a host does not allow the order to fence it."""
+
+    code, message = "fencing_refused", "Host {host} is not fenced: {why}."
 
 
 class Progress(NamedTuple):
@@ -67,6 +75,28 @@ def _list_members(connection: Connection, recovery: Recovery) -> tuple[Member, .
     return next((batch.servers for batch in batches if batch.uuid == recovery.batch), ())
 
 
+def order_fencing(api: ApiContext, ctx: Context, host: str) -> Progress:
+    """Open a recovery of a host that has a fault but sends heartbeats. Raises HostNotFound and FencingRefused."""
+    cell = hosts.get_cell(api, host)
+    if modes.load(api.cells.api).paused:
+        raise FencingRefused(host=host, why="an operator has paused all fencing")
+    with cell.database.write() as connection:
+        heartbeat = host_recoveries.lock_agent(connection, host)  # also serializes concurrent orders
+        if heartbeat is None or (fault := host_recoveries.get_fault(connection, host)) is None:
+            raise FencingRefused(host=host, why="its agent reports no fault. Drain a working host instead")
+        latest = host_recoveries.find_latest(connection, host)
+        if latest is not None and latest.status in OPEN:
+            raise FencingRefused(host=host, why=f"it has a recovery that is {latest.status}")
+        if latest is not None and latest.last_heartbeat == heartbeat[0]:
+            raise FencingRefused(host=host, why="it has sent no heartbeat since its last recovery. Retry that one")
+        reason = f"An operator has ordered the fencing. {host_faults.describe(fault)}"
+        event = Event(clock.utcnow(), "suspected", reason, ctx.user_id)
+        recovery = Recovery(ids.new_uuid(), host, *heartbeat, event.status, (event,), ordered=True)
+        host_recoveries.add(connection, recovery)
+        connection.after_commit.append(partial(transitions.announce, api, recovery, event))
+    return get_latest(api, host)
+
+
 def give_order(api: ApiContext, ctx: Context, host: str, order: str, uuid: str | None = None) -> Progress:
     """Apply a key of ORDERS to a host's latest recovery. Raises HostNotFound, RecoveryNotFound and RecoveryConflict.
 
@@ -86,6 +116,11 @@ def give_order(api: ApiContext, ctx: Context, host: str, order: str, uuid: str |
 def _confirm_off(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
     if recovery.batch is not None:
         return "the host is known to be off already"
+    if recovery.ordered:
+        agent = host_rows.find_agent(connection, recovery.host, api.settings.service_down_time)
+        if recovery.status not in PENDING or agent is None or agent.alive:
+            return "the host still sends heartbeats" if recovery.status in PENDING else "it has ended"
+        recovery = transitions.follow_heartbeat(connection, recovery)
     if host_recoveries.lock_agent(connection, recovery.host) != (recovery.last_heartbeat, recovery.agent_epoch):
         return "the host has sent a heartbeat since"
     if recovery.responds:

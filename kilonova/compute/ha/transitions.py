@@ -56,6 +56,13 @@ def set_status(
     return host_recoveries.update(connection, recovery, status=status, events=(*events, event), **values)
 
 
+def follow_heartbeat(connection: Connection, recovery: Recovery) -> Recovery:
+    """Store the host's latest heartbeat in an ordered recovery, and delay further ones until the commit."""
+    if (heartbeat := host_recoveries.lock_agent(connection, recovery.host)) is None:
+        return recovery
+    return host_recoveries.update(connection, recovery, last_heartbeat=heartbeat[0], agent_epoch=heartbeat[1])
+
+
 def announce(api: ApiContext, recovery: Recovery, event: Event) -> None:
     """Log an event of a recovery, and send the notification `host_recovery.<status>`."""
     by_user = f" (ordered by user {event.user_id})" if event.user_id else ""

@@ -25,6 +25,7 @@ from kilonova.db.queries.host_recoveries import PENDING, Recovery
 from kilonova.sql.connection import Connection
 
 RETURNED: Final = ("returned", "The host sends heartbeats again.")
+RECOVERED: Final = ("returned", "The fault of the host has ended.")
 SWITCHED_OFF: Final = ("cancelled", "High availability was switched off for the host.")
 CHECK_VALID_S: Final = 5.0
 """Seconds after a check without response in which a fence device may be started."""
@@ -43,10 +44,15 @@ def _find_hold(api: ApiContext, all_modes: modes.Modes, silence: Silence, host: 
     """Return why no conductor may fence a host now that does not respond."""
     if all_modes.get(host).mode == modes.OFF:
         return SWITCHED_OFF
+    if not all_modes.paused and (outage := silence.find_outage(host)):
+        return "held", outage
+    return _find_general_hold(api, all_modes)
+
+
+def _find_general_hold(api: ApiContext, all_modes: modes.Modes) -> Verdict | None:
+    """Return why no host may be fenced now, even by an operator's order."""
     if all_modes.paused:
         return "held", "An operator has paused all fencing."
-    if outage := silence.find_outage(host):
-        return "held", outage
     return ("held", "The takeover from Nova is not finished.") if takeover.is_unfinished(api.cells.api) else None
 
 
@@ -72,15 +78,20 @@ class Attempt:
     def run(self) -> None:
         """Check the host, fence it if nothing forbids that, and store the result."""
         try:
-            self._require_no_response()
-            if self.is_early:
-                raise _Stop("held", "The conductor has just started: see [ha] startup_delay.")
-            if modes.load(self.api.cells.api).get(self.recovery.host).mode == modes.REPORT:
-                raise _Stop("reported", "The host does not respond. It would be fenced, but its mode is report.")
-            self._require_room()
+            if not self.recovery.ordered:
+                self._require_failure()
             self._start_evacuation(self._fence())
         except _Stop as stop:
             self._release(stop.args)
+
+    def _require_failure(self) -> None:
+        """Stop unless the host has failed, and may be fenced without an operator."""
+        self._require_no_response()
+        if self.is_early:
+            raise _Stop("held", "The conductor has just started: see [ha] startup_delay.")
+        if modes.load(self.api.cells.api).get(self.recovery.host).mode == modes.REPORT:
+            raise _Stop("reported", "The host does not respond. It would be fenced, but its mode is report.")
+        self._require_room()
 
     def _require_no_response(self) -> None:
         """Stop if the host responds, if a safeguard applies, or if working hosts do not respond either."""
@@ -126,8 +137,9 @@ class Attempt:
         except FencingFailed as error:
             raise _Stop("unfenced", f"{error.text} {_CONFIRM}") from None
         failures = []
+        begin = self._begin_ordered_fencing if self.recovery.ordered else self._begin_fencing
         for device in devices:
-            self._begin_fencing()
+            begin()
             try:
                 device.power_off()
             except FencingFailed as error:
@@ -158,15 +170,31 @@ class Attempt:
         if clock.monotonic() - self.checked_at > CHECK_VALID_S:  # this process or the database has stalled
             raise _Stop
 
+    def _begin_ordered_fencing(self) -> None:
+        """Check that the host still has its fault, and store that a device is about to be used."""
+        started_at = clock.monotonic()
+        if hold := _find_general_hold(self.api, modes.load(self.api.cells.api)):
+            raise _Stop(*hold)
+        with self._lock() as (connection, locked):
+            recovery = transitions.follow_heartbeat(connection, locked)
+            if host_recoveries.get_fault(connection, recovery.host) is None:
+                raise _Stop(*RECOVERED)
+            if recovery.status != "unfenced":
+                transitions.set_status(connection, self.api, recovery, "fencing", "The host still has its fault.")
+        if clock.monotonic() - started_at > CHECK_VALID_S:  # this process or the database has stalled
+            raise _Stop
+
     def _start_evacuation(self, device: FenceDevice) -> None:
         """Evacuate the host, also if an operator has cancelled meanwhile, for its servers would stay down.
 
         A late heartbeat changes nothing, but one of a new process shows that the host is on again.
         """
-        with self._lock((*PENDING, "cancelled")) as (connection, recovery):
-            heartbeat = host_recoveries.lock_agent(connection, recovery.host)
-            if heartbeat is None or heartbeat[1] != recovery.agent_epoch:
+        with self._lock((*PENDING, "cancelled")) as (connection, locked):
+            heartbeat = host_recoveries.lock_agent(connection, locked.host)
+            # Epoch 0 is that of `assign_to_offline_agent`, which is no process.
+            if heartbeat is None or heartbeat[1] not in (locked.agent_epoch, 0):
                 raise _Stop(*RETURNED)
+            recovery = transitions.follow_heartbeat(connection, locked) if locked.ordered else locked
             ctx, reason = service_context(overwrite=False), f"{device.name} has confirmed that the host is off."
             transitions.start_evacuation(connection, self.api, ctx, self.cell, recovery, reason)
 

@@ -15,7 +15,7 @@ from kilonova.clients.fencing import Fencing
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import modes, transitions
 from kilonova.conductor.ha import metrics
-from kilonova.conductor.ha.attempt import RETURNED, SWITCHED_OFF, Attempt, Verdict
+from kilonova.conductor.ha.attempt import RECOVERED, RETURNED, SWITCHED_OFF, Attempt, Verdict
 from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.ha.silence import Silence
 from kilonova.conductor.periodic_job import PeriodicJob
@@ -100,6 +100,8 @@ class HostMonitor(PeriodicJob):
             return
         elif heartbeat is None:
             self._change(recovery, ("cancelled", "The host was deleted, or has no agent."))
+        elif recovery.ordered:
+            self._advance_ordered(recovery, idle_s)
         elif heartbeat.time != recovery.last_heartbeat:
             self._change(recovery, RETURNED)
         elif all_modes.get(recovery.host).mode == modes.OFF:
@@ -110,6 +112,14 @@ class HostMonitor(PeriodicJob):
             is_early = clock.monotonic() - self._started_at < self._settings.startup_delay
             if not is_early or recovery.status == "suspected":  # further attempts are left to older conductors
                 self._start_attempt(recovery, is_early=is_early)
+
+    def _advance_ordered(self, recovery: Recovery, idle_s: float) -> None:
+        with self._database.read() as connection:
+            has_fault = host_recoveries.get_fault(connection, recovery.host) is not None
+        if not has_fault:
+            self._change(recovery, RECOVERED)
+        elif recovery.owner is not None or idle_s >= self._api.settings.recovery_retry_interval:
+            self._start_attempt(recovery, is_early=False)
 
     def _change(self, seen: Recovery, verdict: Verdict | None = None, *, owner: str | None = None) -> Recovery | None:
         """Store a verdict, or take or renew the lease for `owner`. Returns None if the recovery has changed."""

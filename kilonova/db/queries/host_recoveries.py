@@ -33,13 +33,14 @@ class Event(msgspec.Struct, frozen=True):
 
 
 class Recovery(msgspec.Struct, frozen=True):
-    """The handling of one period in which a host has sent no heartbeats.
+    """The handling of one period in which a host has sent no heartbeats, or of an order to fence it.
 
     last_heartbeat, agent_epoch: the time of the last one, and the agent's process that sent it.
     batch: the uuid of the batch of evacuations, once the host is off.
     owner: identifies the running attempt to check and fence the host, if any.
     attempted_at: when that attempt last renewed its lease, or when the last one ended.
     responds: whether the host responded to the last check; None if it could not be checked yet.
+    ordered: an operator has ordered the fencing because of the host's fault, so heartbeats do not end the recovery.
     """
 
     uuid: str
@@ -52,6 +53,7 @@ class Recovery(msgspec.Struct, frozen=True):
     owner: str | None = None
     attempted_at: datetime | None = None
     responds: bool | None = None
+    ordered: bool = False
 
 
 class Heartbeat(NamedTuple):
@@ -79,6 +81,7 @@ _LOCK_AGENT = (
     .where(agents.c.id == _AGENT_OF_HOST.scalar_subquery())
     .with_for_update()
 )
+_FAULT = sa.select(services.c.fault).where(services.c.host == sa.bindparam("b_host"), *_IS_COMPUTE)
 _COLUMNS = sa.select(*(_R[name] for name in Recovery.__struct_fields__))
 _THIS, _OF_HOST = _R.uuid == sa.bindparam("b_uuid"), _R.host == sa.bindparam("b_host")
 _LOCKED = _COLUMNS.where(_THIS).with_for_update()
@@ -125,17 +128,28 @@ def lock_agent(connection: Connection, host: str) -> tuple[datetime, int] | None
     return None if row is None else (row[0], row[1])
 
 
+def get_fault(connection: Connection, host: str) -> str | None:
+    """Return the fault that a host's agent has last reported, if any."""
+    fault: str | None = connection.execute(_FAULT, {"b_host": host}).scalar()
+    return fault
+
+
 def insert(database: Database, recovery: Recovery) -> bool:
     """Insert a recovery, and prune the host's oldest ones. Returns False if another conductor was faster."""
-    host = {"b_host": recovery.host}
     try:
         with database.write() as connection:
-            connection.execute(_INSERT, _encode(msgspec.structs.asdict(recovery)))
-            if (old := connection.execute(_NEWEST_DROPPED, host).first()) is not None:
-                connection.execute(_DROP_OLD, host | {"b_id": old.id})
+            add(connection, recovery)
     except sa.exc.IntegrityError:
         return False
     return True
+
+
+def add(connection: Connection, recovery: Recovery) -> None:
+    """Do the same as `insert` in the caller's transaction. Raises IntegrityError."""
+    host = {"b_host": recovery.host}
+    connection.execute(_INSERT, _encode(msgspec.structs.asdict(recovery)))
+    if (old := connection.execute(_NEWEST_DROPPED, host).first()) is not None:
+        connection.execute(_DROP_OLD, host | {"b_id": old.id})
 
 
 def lock(connection: Connection, uuid: str) -> Recovery | None:

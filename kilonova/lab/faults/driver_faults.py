@@ -17,6 +17,7 @@ from kilonova.lab.faults.kinds import (
     CALLS,
     DRIVER_DELAY,
     DRIVER_ERROR,
+    HYPERVISOR_HUNG,
     INTERFACE_CALL,
     SERVER_HOLD,
     SLOW_BUILD,
@@ -92,6 +93,7 @@ class CommandFaults:
         applies = {
             DRIVER_DELAY: True,
             SERVER_HOLD: True,
+            HYPERVISOR_HUNG: True,
             SLOW_BUILD: isinstance(request, Spawn),
             SLOW_IMAGE: bool(image),
         }

@@ -1,4 +1,4 @@
-"""The checks and fence devices of the hosts of an all-in-one cloud, which follow the fault `host-unreachable`."""
+"""The checks and fence devices of the hosts of an all-in-one cloud, which follow the injected faults."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from dataclasses import dataclass
 
 from kilonova.clients.fencing import FenceDevice, FencingFailed
 from kilonova.lab.faults.active_faults import ActiveFaults, Fault
-from kilonova.lab.faults.kinds import HOST_UNREACHABLE
+from kilonova.lab.faults.kinds import HOST_UNREACHABLE, HYPERVISOR_HUNG, FaultKind
 
 
 @dataclass(frozen=True, slots=True)
 class LabFencing:
-    """The `Fencing` of hosts that share one machine. stop_guests: forces off all guests of a host."""
+    """The `Fencing` of hosts that share one machine. power_off: simulates a host's loss of power."""
 
     faults: ActiveFaults
-    stop_guests: Callable[[str], None]
+    power_off: Callable[[str], None]
 
     def check(self, host: str, address: str | None) -> str | None:
         return None if self.list_faults(host) else "Its hypervisor responds."
@@ -23,9 +23,9 @@ class LabFencing:
     def list_devices(self, host: str) -> Sequence[FenceDevice]:
         return (_PowerSwitch(self, host),)
 
-    def list_faults(self, host: str) -> list[Fault]:
-        """Return the faults that make a host unreachable."""
-        return [fault for fault in self.faults.list_by_kind(HOST_UNREACHABLE) if fault.selectors["host"] == host]
+    def list_faults(self, host: str, kind: FaultKind = HOST_UNREACHABLE) -> list[Fault]:
+        """Return a host's faults of one kind."""
+        return [fault for fault in self.faults.list_by_kind(kind) if fault.selectors["host"] == host]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +35,7 @@ class _PowerSwitch:
     name: str = "The lab's power switch"
 
     def power_off(self) -> None:
-        if any(fault.parameters["fencing"] == "fails" for fault in self.fencing.list_faults(self.host)):
+        faults = (*self.fencing.list_faults(self.host), *self.fencing.list_faults(self.host, HYPERVISOR_HUNG))
+        if any(fault.parameters["fencing"] == "fails" for fault in faults):
             raise FencingFailed(reason=f"{self.name} does not respond.")
-        self.fencing.stop_guests(self.host)
+        self.fencing.power_off(self.host)

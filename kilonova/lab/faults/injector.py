@@ -1,4 +1,4 @@
-"""Injection and removal of one cloud's faults: validates their targets, and marks hosts as down or full."""
+"""Injection and removal of one cloud's faults: validates their targets, and marks hosts as down, hung or full."""
 
 from __future__ import annotations
 
@@ -16,7 +16,15 @@ from kilonova.lab.faults.api_faults import Operations, find_service, normalize_o
 from kilonova.lab.faults.driver_faults import CommandFaults
 from kilonova.lab.faults.fencing import LabFencing
 from kilonova.lab.faults.host_outages import Agent, HostOutages
-from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, HOST_UNREACHABLE, FaultKind
+from kilonova.lab.faults.kinds import (
+    AGENT_SILENT,
+    API_DELAY,
+    API_ERROR,
+    HOST_FULL,
+    HOST_UNREACHABLE,
+    HYPERVISOR_HUNG,
+    FaultKind,
+)
 
 
 class FaultInvalid(Invalid):
@@ -31,10 +39,11 @@ class FaultInjector:
 
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:
         self.active = ActiveFaults()
-        self.fencing = LabFencing(self.active, agent.stop_all_guests)
+        self.fencing = LabFencing(self.active, self._power_off)
         self._api, self._agent, self._operations = api, agent, operations
         self._silent = HostOutages(api, agent, directory)
         self._lock = threading.Lock()
+        self._fenced = frozenset[str]()  # hung hosts that are off until their fault is removed
         agent.intercept(CommandFaults(self.active, self._list_server_names).check_command)
 
     def add(self, kind: FaultKind, given: Mapping[str, Any]) -> Fault:
@@ -60,9 +69,19 @@ class FaultInjector:
         self.active.clear()
         self._apply()
 
+    def _power_off(self, host: str) -> None:
+        self._agent.stop_all_guests(host)
+        with self._lock:
+            self._fenced |= {host}
+        self._apply()
+
     def _apply(self) -> None:
         with self._lock:
-            self._silent.set(self._list_affected_hosts(AGENT_SILENT) | self._list_affected_hosts(HOST_UNREACHABLE))
+            hung = self._list_affected_hosts(HYPERVISOR_HUNG)
+            self._fenced &= hung
+            self._agent.set_hung(hung)
+            silent = self._list_affected_hosts(AGENT_SILENT) | self._list_affected_hosts(HOST_UNREACHABLE)
+            self._silent.set(silent | self._fenced)
             self._agent.set_full(self._list_affected_hosts(HOST_FULL))
         self._agent.resume()
 

@@ -95,6 +95,7 @@ _OUTCOME = Parameter(
     default="failed",
     choices=("failed", "aborted", "unharmed"),
 )
+_FENCING = Parameter("fencing", "what the host's fence device does", default="works", choices=("works", "fails"))
 _IMAGE = Parameter("image", "the name or id of the image to delay; otherwise all images", absent="every image")
 _SERVER = Parameter("server", "the id or name of the server to hold, which need not exist yet", required=True)
 
@@ -132,7 +133,13 @@ HOST_UNREACHABLE: Final = FaultKind(
     "host-unreachable",
     "A host is down, and does not respond to checks either: high availability fences it.",
     "Host {host} is unreachable, and its fence device {fencing}.",
-    (_HOST, Parameter("fencing", "what the host's fence device does", default="works", choices=("works", "fails"))),
+    (_HOST, _FENCING),
+)
+HYPERVISOR_HUNG: Final = FaultKind(
+    "hypervisor-hung",
+    "The hypervisor of a host hangs: the host stays up, gets no new servers, and its commands wait.",
+    "The hypervisor of {host} hangs, and its fence device {fencing}.",
+    (_HOST, _FENCING),
 )
 SLOW_BUILD: Final = FaultKind(
     "slow-build", "New servers stay in BUILD for some time.", "Builds take {seconds:g} s.", (_SECONDS, _TIMES)
@@ -153,7 +160,7 @@ SERVER_HOLD: Final = FaultKind(
 KINDS: Final = {
     kind.name: kind
     for kind in (
-        API_ERROR, API_DELAY, DRIVER_ERROR, DRIVER_DELAY, HOST_FULL, AGENT_SILENT, HOST_UNREACHABLE, SLOW_BUILD,
-        SLOW_IMAGE, SERVER_HOLD,
+        API_ERROR, API_DELAY, DRIVER_ERROR, DRIVER_DELAY, HOST_FULL, AGENT_SILENT, HOST_UNREACHABLE, HYPERVISOR_HUNG,
+        SLOW_BUILD, SLOW_IMAGE, SERVER_HOLD,
     )
 }  # fmt: skip

@@ -51,6 +51,7 @@ EXAMPLES = Examples(
     },
     {f"{method} /hosts/{{host}}/batch": 404 for method in ("GET", "POST", "PUT")}  # it was never drained
     | {f"{method} /rebalance": 404 for method in ("GET", "POST", "PUT")}  # moves would disturb the other examples
-    | {f"{method} /hosts/{{host}}/recovery": 404 for method in ("GET", "PUT")},
+    | {f"{method} /hosts/{{host}}/recovery": 404 for method in ("GET", "PUT")}
+    | {"POST /hosts/{host}/recovery": 409},  # it has no fault
     versions=VERSIONS,
 )
