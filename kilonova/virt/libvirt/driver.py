@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.bounded_call import BoundedCall
 from kilonova.virt.cpu_statistics import CpuTimes
-from kilonova.virt.driver import Changed, HostUnknown, HypervisorUnreachable
+from kilonova.virt.driver import Changed, GuestState, HostUnknown, HypervisorUnreachable
+from kilonova.virt.health_details import HostFault
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import (
@@ -25,8 +27,10 @@ from kilonova.virt.libvirt.guest import (
     power,
     rescue,
 )
-from kilonova.virt.libvirt.host import inventory, nova_domains, orphans, resources
+from kilonova.virt.libvirt.host import guest_list, inventory, nova_domains, orphans, resources
 from kilonova.virt.libvirt.host.events import Watcher
+from kilonova.virt.libvirt.host.guest_calls import GuestCalls
+from kilonova.virt.libvirt.host.health import HostProbes
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.migration import cold, live, live_monitor
 from kilonova.virt.libvirt.storage import (
@@ -43,13 +47,34 @@ from kilonova.virt.libvirt.storage.ceph import startup as ceph_startup
 P = ParamSpec("P")
 T = TypeVar("T")
 
+_HOST_QUERIES: Final = (
+    resources.get_state, resources.get_cpu_times, inventory.get_usage, inventory.list_dedicated_resources,
+    inventory.list_guests,
+)  # fmt: skip
+"""The queries that the agent makes for all guests or under its locks, and that must therefore not hang."""
+
 
 def _wrap_call(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
     """Wrap a function of a Hypervisor as a driver method that takes a host name and translates errors."""
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with errors.translate(_get_server_id(args) if args else host):
-            return function(driver.hypervisor(host), *args, **kwargs)
+        hypervisor = driver.hypervisor(host)
+        if not args:
+            with errors.translate(host), hypervisor.connection.lease():
+                return function(hypervisor, *args, **kwargs)
+        with _calling(driver, hypervisor, _get_server_id(args)):
+            return function(hypervisor, *args, **kwargs)
+
+    return method
+
+
+def _wrap_query(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
+    """Wrap a function that only reads a guest, and that users can call at will."""
+
+    def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        hypervisor = driver.hypervisor(host)
+        with _calling(driver, hypervisor, _get_server_id(args), function.__name__):
+            return function(hypervisor, *args, **kwargs)
 
     return method
 
@@ -63,12 +88,31 @@ def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         hypervisor, server = driver.hypervisor(host), _get_server_id(args)
-        with errors.translate(server), keys.pruning(hypervisor, server):
+        with _calling(driver, hypervisor, server), _refreshing(hypervisor, server), keys.pruning(hypervisor, server):
             if hypervisor.adopted:
                 hypervisor.adopted.make_permanent()
             return driver._watchers[host].run_command(server, lambda: function(hypervisor, *args, **kwargs))
 
     return method
+
+
+@contextmanager
+def _calling(driver: LibvirtDriver, host: Hypervisor, server: str, query: str | None = None) -> Iterator[None]:
+    with errors.translate(server), driver._calls[host.name].admit(server, query), host.connection.lease():
+        yield
+
+
+@contextmanager
+def _refreshing(host: Hypervisor, server: str) -> Iterator[None]:
+    """Keep the host's list of guests up to date with a block that changes one of them."""
+    guests, is_lost = guest_list.get(host), False
+    try:
+        yield
+    except Exception as error:
+        is_lost = errors.is_connection_lost(error)
+        raise
+    finally:
+        (guests.invalidate if is_lost else guests.refresh)(server)
 
 
 def _get_server_id(args: Sequence[object]) -> str:
@@ -88,7 +132,19 @@ class LibvirtDriver:
 
     def __init__(self, hosts: Iterable[Hypervisor]) -> None:
         self._hosts = {host.name: host for host in hosts}
-        self._watchers = {name: Watcher(host) for name, host in self._hosts.items()}
+        self._probes = {name: HostProbes(host) for name, host in self._hosts.items()}
+        self._calls = {
+            name: GuestCalls(host.connection.stall_seconds, self._probes[name].is_listing_blocked)
+            for name, host in self._hosts.items()
+        }
+        self._watchers = {name: Watcher(host, self._calls[name]) for name, host in self._hosts.items()}
+        self._queries: dict[tuple[str, object], BoundedCall[Any]] = {
+            (name, query): BoundedCall(
+                "libvirt-query", partial(self._call, name, query), host.connection.patience / 2, HypervisorUnreachable
+            )
+            for name, host in self._hosts.items()
+            for query in _HOST_QUERIES
+        }
         self._last_results: dict[tuple[str, object], Any] = {}
         self._closed = threading.Event()
         for name in self._hosts:
@@ -99,6 +155,8 @@ class LibvirtDriver:
             _wrap_call(image_cache_records.add_legacy_files)(self, host.name)
             _wrap_call(orphans.sweep)(self, host.name)
             _wrap_call(keys.sweep)(self, host.name)
+            self._call(host.name, lambda each: guest_list.get(each).load())
+            self.usage([host.name])  # so that there is a result to fall back to
             ceph_startup.start(host, self._closed)
             threads.start(f"image-cache-{host.name}", partial(image_cache.run_cleanup_loop, host, self._closed))
 
@@ -118,11 +176,19 @@ class LibvirtDriver:
             host.connection.close()
 
     def watch(self, changed: Changed) -> None:
-        for watcher in self._watchers.values():
+        for name, watcher in self._watchers.items():
             watcher.start(changed)
+            self._probes[name].start(self._closed)
 
     def silent_hosts(self) -> Collection[str]:
-        return [name for name, watcher in self._watchers.items() if watcher.unreachable]
+        return list(self.host_faults())
+
+    def host_faults(self) -> Mapping[str, HostFault]:
+        return {name: fault for name in self._hosts if (fault := self._find_fault(name))}
+
+    def _find_fault(self, host: str) -> HostFault | None:
+        is_late = self._queries[host, resources.get_state].pending_seconds > self._hosts[host].connection.patience
+        return self._probes[host].find_fault() or ("storage" if is_late else None)  # it also asks Ceph
 
     def hosts(self) -> Sequence[str]:
         return tuple(self._hosts)
@@ -141,27 +207,40 @@ class LibvirtDriver:
     def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[DedicatedResources]]:
         """Return the guests' dedicated resources by host.
 
-        Never uses a cached result: stale data could give two guests the same CPUs.
+        Never uses an earlier result: stale data could give two guests the same CPUs.
         """
-        return {host: held for host in hosts if (held := _wrap_call(inventory.list_dedicated_resources)(self, host))}
+        return {host: held for host in hosts if (held := self._query(host, inventory.list_dedicated_resources))}
+
+    def guests(self, host: str) -> Sequence[GuestState]:
+        if self._probes[self.hypervisor(host).name].is_listing_blocked():
+            raise HypervisorUnreachable
+        return self._query(host, inventory.list_guests)
 
     def cpu_times(self, hosts: Iterable[str]) -> Mapping[str, CpuTimes]:
         times = {}
         for host in hosts:
             with suppress(HypervisorUnreachable):
-                times[host] = _wrap_call(resources.get_cpu_times)(self, host)
+                times[host] = self._query(host, resources.get_cpu_times)
         return times
+
+    def _call(self, host: str, query: Callable[[Hypervisor], T]) -> T:
+        return _wrap_call(query)(self, host)
+
+    def _query(self, host: str, query: Callable[[Hypervisor], T]) -> T:
+        """Query a host. One of `_HOST_QUERIES` raises HypervisorUnreachable if libvirt or the storage is late."""
+        bounded: BoundedCall[T] | None = self._queries.get((host, query))
+        return self._call(host, query) if bounded is None else bounded()
 
     def _query_with_fallback(self, host: str, query: Callable[[Hypervisor], T]) -> T:
         """Query a host, falling back to its last result while it is unreachable.
 
-        The fallback lets the agent continue to serve its other hosts.
+        The fallback lets the agent continue to serve its other hosts. The first query has none, so it waits.
         """
-        try:
-            self._last_results[host, query] = _wrap_call(query)(self, host)
-        except HypervisorUnreachable:
-            if (host, query) not in self._last_results:
-                raise
+        if (host, query) not in self._last_results:
+            self._last_results[host, query] = self._call(host, query)
+        else:
+            with suppress(HypervisorUnreachable):
+                self._last_results[host, query] = self._query(host, query)
         result: T = self._last_results[host, query]
         return result
 
@@ -173,10 +252,9 @@ class LibvirtDriver:
     remove = _wrap_change(lifecycle.remove)
     crash_dump = _wrap_call(power.crash_dump)
     power = _wrap_change(power.power)
-    guest = _wrap_call(inventory.get_guest)
-    spec = _wrap_call(inventory.get_spec)
-    choices = _wrap_call(choices.get_choices)
-    guests = _wrap_call(inventory.list_guests)
+    guest = _wrap_query(inventory.get_guest)
+    spec = _wrap_query(inventory.get_spec)
+    choices = _wrap_query(choices.get_choices)
 
     check_keys = _wrap_call(keys.check_keys)
     delete_keys = _wrap_call(keys.delete_keys)
@@ -215,6 +293,6 @@ class LibvirtDriver:
     set_password = _wrap_call(guest_agent.set_password)
     quiesce = _wrap_call(guest_agent.quiesce)
 
-    console_output = _wrap_call(consoles.console_output)
-    console_address = _wrap_call(consoles.console_address)
-    diagnostics = _wrap_call(diagnostics.get_diagnostics)
+    console_output = _wrap_query(consoles.console_output)
+    console_address = _wrap_query(consoles.console_address)
+    diagnostics = _wrap_query(diagnostics.get_diagnostics)

@@ -1,7 +1,8 @@
-"""Watches a host for power state changes of its guests, and for an unreachable libvirt.
+"""Watches a host for power state changes of its guests.
 
 A libvirt event only triggers a check: the watcher reports the domain's state at the time of the check. So a late event
-never reports a stale state, and checking all domains after a reconnect makes up for missed events.
+never reports a stale state, and checking all domains after a reconnect makes up for missed events. Each
+guest is checked in a thread of its own, because a check hangs with its guest.
 """
 
 from __future__ import annotations
@@ -10,14 +11,18 @@ import threading
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
-from kilonova.core import clock, states
+from kilonova.core import states
 from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.keyed_pool import KeyedPool
 from kilonova.virt.driver import Changed, GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.host import guest_list
+from kilonova.virt.libvirt.host.guest_calls import GuestCalls
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import live_migration_data
@@ -25,7 +30,7 @@ from kilonova.virt.libvirt.migration import live_migration_data
 T = TypeVar("T")
 
 _POLL_INTERVAL: Final = 1.0  # seconds
-_RESTART_SECONDS: Final = 5.0  # how long a restart of libvirt may leave it unreachable
+_THREADS: Final = 16
 _REASONS: Final = (
     ("SHUTOFF", "SHUTDOWN", "shut down by the guest"),
     ("SHUTOFF", "CRASHED", "its QEMU process has died"),
@@ -46,8 +51,9 @@ _REASONS: Final = (
 class Watcher:
     """A thread that reports power state changes of one host's guests, and rotates their console logs."""
 
-    def __init__(self, host: Hypervisor) -> None:
-        self._host = host
+    def __init__(self, host: Hypervisor, calls: GuestCalls) -> None:
+        self._host, self._calls = host, calls
+        self._pool = KeyedPool(f"libvirt-check-{host.name}", _THREADS)
         self._lock = threading.Lock()
         self._known: dict[str, int] = {}  # the power states last reported to the agent
         self._unseen: set[str] = set()  # guests that are older than this watcher, until their first check
@@ -55,13 +61,6 @@ class Watcher:
         self._busy = Counter[str]()
         self._wake, self._closed = threading.Event(), False
         self._subscription: tuple[Any, int] | None = None
-        self._unreachable_since: float | None = None
-
-    @property
-    def unreachable(self) -> bool:
-        """Whether libvirt has been unreachable for longer than a normal restart of its daemon would take."""
-        since = self._unreachable_since
-        return since is not None and clock.monotonic() - since > _RESTART_SECONDS
 
     def start(self, changed: Changed) -> None:
         """Start the thread. It calls `changed` for each guest that is not running now, and for later changes."""
@@ -98,19 +97,30 @@ class Watcher:
     def _loop(self, changed: Changed) -> None:
         while not self._closed:
             self._wake.clear()
-            try:
-                with errors.translate(self._host.name):
-                    self._subscribe()
-                    for server in list(self._pending_checks):
-                        self._check(server, changed)
-                self._unreachable_since = None
-            except HypervisorUnreachable:
-                self._unreachable_since = self._unreachable_since or clock.monotonic()
-            for server in list(self._known):
-                consoles.rotate_log(self._host, server)
-            consoles.truncate_qemu_logs(self._host)
+            with suppress(HypervisorUnreachable), errors.translate(self._host.name):
+                self._subscribe()
+                with self._lock:
+                    due = [server for server in self._pending_checks if not self._busy[server]]
+                for server in due:
+                    self._pool.submit(server, partial(self._run_checks, server, changed))
+            self._pool.submit(self._rotate_logs, self._rotate_logs)
             self._wake.wait(_POLL_INTERVAL)
+        self._pool.close(0)
         self._unsubscribe()
+
+    def _rotate_logs(self) -> None:
+        for server in list(self._known):
+            consoles.rotate_log(self._host, server)
+        consoles.truncate_qemu_logs(self._host)
+
+    def _run_checks(self, server: str, changed: Changed) -> None:
+        try:
+            while server in self._pending_checks and not (self._busy[server] or self._closed):
+                with errors.translate(server), self._calls.admit(server), self._host.connection.lease():
+                    self._check(server, changed)
+        except HypervisorUnreachable:
+            with self._lock:
+                self._pending_checks.add(server)
 
     def _subscribe(self) -> None:
         connection = self._host.connection.get()
@@ -123,11 +133,15 @@ class Watcher:
             lambda _, domain, *__: self._schedule_check(domain.UUIDString()),
             None,
         )
-        servers = {record.spec.uuid for _, record in domains.list_with_records(self._host)}
+        self._subscription = connection, callback
+        try:
+            servers = set(guest_list.get(self._host).read())
+        except BaseException:
+            self._unsubscribe()
+            raise
         with self._lock:
             self._unseen |= servers - self._known.keys()
             self._pending_checks |= servers | self._known.keys()
-        self._subscription = connection, callback
 
     def _unsubscribe(self) -> None:
         if self._subscription is not None:

@@ -11,7 +11,7 @@ from kilonova.virt.driver import GuestState
 from kilonova.virt.host import DedicatedResources, Usage
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domain_metadata, domains
-from kilonova.virt.libvirt.host import orphans, resources
+from kilonova.virt.libvirt.host import guest_list, orphans, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 
@@ -64,7 +64,7 @@ def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:
     During a resize, a host may have both the original guest and its resized copy. The inactive one is keyed by its
     directory name instead.
     """
-    specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.list_with_records(host)}
+    specs = {server: guest.spec for server, guest in guest_list.get(host).read().items()}
     for version in host.list_inactive_versions():
         with suppress(FileNotFoundError):
             if (inactive := domain_metadata.from_xml(version.domain_xml.read_text())) is not None:

@@ -1,0 +1,88 @@
+"""Probes whether a host's libvirt and storage respond, each in a thread that may hang with them."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Callable
+from typing import Final
+
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
+from kilonova.virt.driver import HypervisorUnreachable
+from kilonova.virt.health_details import HostFault
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
+
+_RESTART_SECONDS: Final = 5.0  # how long a restart of libvirt may leave it unreachable
+_MAX_INTERVAL: Final = 2.0  # seconds between probes
+
+
+class _Probe:
+    """A check that returns whether it has passed.
+
+    has_failed: the last one that returned has not.
+    """
+
+    def __init__(self, check: Callable[[], bool]) -> None:
+        self._check = check
+        self._since: float | None = None
+        self.has_failed = False
+
+    @property
+    def seconds(self) -> float:
+        """The time since the start of the first check that has not passed, or not yet."""
+        since = self._since
+        return 0.0 if since is None else clock.monotonic() - since
+
+    def repeat(self, interval: float, closed: threading.Event) -> None:
+        """Run the check until `closed` is set."""
+        while not closed.is_set():
+            self._since = clock.monotonic() if self._since is None else self._since
+            if passed := self._check():
+                self._since = None
+            self.has_failed = not passed
+            closed.wait(interval)
+
+
+class HostProbes:
+    """The probes of one host. Reading their results never blocks."""
+
+    def __init__(self, host: Hypervisor) -> None:
+        self._host, self._patience = host, host.connection.patience
+        self._libvirt, self._storage = _Probe(self._list_domains), _Probe(self._stat_storage)
+
+    def start(self, closed: threading.Event) -> None:
+        """Start the threads, which end when `closed` is set."""
+        interval = min(_MAX_INTERVAL, self._patience / 10)
+        threads.start(f"libvirt-probe-{self._host.name}", lambda: self._libvirt.repeat(interval, closed))
+        threads.start(f"storage-probe-{self._host.name}", lambda: self._storage.repeat(interval, closed))
+
+    def is_listing_blocked(self) -> bool:
+        """Return whether libvirt is late with the list of domains, as it is while it holds the lock of one."""
+        return self._libvirt.seconds > self._host.connection.stall_seconds
+
+    def find_fault(self) -> HostFault | None:
+        """Return the host's fault, once it has lasted longer than a restart of libvirt or a slow call would."""
+        if self._libvirt.has_failed and self._libvirt.seconds > _RESTART_SECONDS:
+            return "unreachable"
+        if self._storage.seconds > self._patience:
+            return "storage"
+        # Keepalive messages end the call earlier than this if the whole daemon hangs.
+        return "blocked" if self._libvirt.seconds > 1.5 * self._patience else None
+
+    def _list_domains(self) -> bool:
+        try:
+            with self._host.connection.lease():
+                self._host.connection.get().listAllDomains()
+        except (HypervisorUnreachable, libvirt.libvirtError) as error:
+            return not errors.is_connection_lost(error)
+        return True
+
+    def _stat_storage(self) -> bool:
+        try:
+            os.statvfs(self._host.instances_path)  # no cache answers this on NFS
+        except OSError:  # a soft mount fails instead of hanging
+            return False
+        return True
