@@ -30,6 +30,8 @@ def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[
     renamed = name != persistent.findtext("name")  # by an earlier release, or because the name is taken there
     put(persistent, "name", name)
     connections = host.settings.live_migration_parallel_connections
+    # With parallel connections, libvirt 9.0 has QEMU compare the certificate of the disks' server with an empty name.
+    needs_tls_name = connections > 1 and host.settings.live_migration_with_native_tls
     params = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{format_uri_host(to.address)}",
         libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml,
@@ -37,6 +39,7 @@ def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[
         libvirt.VIR_MIGRATE_PARAM_DEST_NAME: name if renamed else None,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: host.settings.live_migration_bandwidth,
         libvirt.VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS: connections if connections > 1 else None,
+        libvirt.VIR_MIGRATE_PARAM_TLS_DESTINATION: to.address if needs_tls_name else None,
         libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS: [disk.target for disk in to.copied],
     }
     return {name: value for name, value in params.items() if value}

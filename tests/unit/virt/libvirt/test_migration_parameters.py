@@ -95,12 +95,14 @@ def test_an_offer_pins_no_io_thread_because_earlier_releases_would_copy_that() -
 
 
 @pytest.mark.parametrize(("connections", "expected"), [(0, None), (1, None), (4, 4)])
-def test_parallel_connections_need_a_flag_and_a_parameter(monkeypatch, connections: int, expected: int | None) -> None:
+def test_parallel_connections_need_a_flag_and_parameters(monkeypatch, connections: int, expected: int | None) -> None:
     names = "LIVE PEER2PEER PERSIST_DEST NON_SHARED_INC UNSAFE TLS POSTCOPY AUTO_CONVERGE PARALLEL"
     binding = Mock(**{f"VIR_MIGRATE_{name}": 1 << bit for bit, name in enumerate(names.split())})
     monkeypatch.setattr(live_thread, "libvirt", binding)
-    host = replace(HOST, settings=LibvirtSettings(live_migration_parallel_connections=connections))
+    settings = LibvirtSettings(live_migration_parallel_connections=connections, live_migration_with_native_tls=True)
+    host = replace(HOST, settings=settings)
     to = Destination("two", "uri", "address", "kernel", "/there", shared=True, copied=(), domain=domain())
     parameters = live_thread.build_parameters(host, Mock(XMLDesc=lambda _: domain(), UUIDString=lambda: "uuid"), to)
     assert parameters.get(binding.VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS) == expected
+    assert parameters.get(binding.VIR_MIGRATE_PARAM_TLS_DESTINATION) == (expected and "address")
     assert bool(live_thread._build_flags(host.settings, to) & binding.VIR_MIGRATE_PARALLEL) == bool(expected)
