@@ -59,7 +59,7 @@ def run_repair_loop(host: Hypervisor, stopped: threading.Event) -> None:
     """Call `repair` periodically. The QoS extension of Neutron's agent resets the limit of ports without a policy."""
     while not stopped.is_set():
         try:
-            with errors.translate(host.name):
+            with errors.translate(host.name), host.connection.lease():
                 repair(host)
         except KilonovaError as error:
             LOG.info("The bandwidth limits on %s cannot be checked now: %s", host.name, error)

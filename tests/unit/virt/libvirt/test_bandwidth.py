@@ -25,7 +25,7 @@ class Switch:
 
     def __init__(self):
         self.limit, self.written, self.commands = (0, 0), [], []
-        self.host = replace(HOST, run=self.run)
+        self.host = replace(HOST, run=self.run, connection=MagicMock())
 
     def run(self, argv):
         self.commands.append(" ".join(argv))
