@@ -45,7 +45,6 @@ OPTS = (
     cfg.IntOpt(
         "live_migration_parallel_connections",
         default=1,
-        max=255,
         help="Number of connections that carry the memory of a migrating guest; each can use a CPU on both hosts."
         " Together with live_migration_permit_post_copy, more than one needs QEMU 10.1.",
     ),

@@ -30,6 +30,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 _QEMU_MB: Final = 64  # what an emulating QEMU takes besides the guest's memory and the translated code
 _GIB: Final = 1024**3
 _QEMU_WITH_PARALLEL_POST_COPY: Final = 10_001_000
+_MAX_CONNECTIONS: Final = 255
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,8 +134,14 @@ def _inspect_machine(host: Hypervisor) -> _Machine:
 
 
 def _check_migration_options(host: Hypervisor, qemu_version: int) -> None:
-    both = host.settings.live_migration_parallel_connections > 1 and host.settings.live_migration_permit_post_copy
-    if both and qemu_version < _QEMU_WITH_PARALLEL_POST_COPY:
+    connections = host.settings.live_migration_parallel_connections
+    if connections > _MAX_CONNECTIONS:
+        raise ConfigError(f"[libvirt] live_migration_parallel_connections exceeds QEMU's limit of {_MAX_CONNECTIONS}.")
+    if (
+        connections > 1
+        and host.settings.live_migration_permit_post_copy
+        and qemu_version < _QEMU_WITH_PARALLEL_POST_COPY
+    ):
         raise ConfigError(
             "[libvirt] live_migration_parallel_connections above 1 together with live_migration_permit_post_copy "
             "needs QEMU 10.1. An earlier one can lose the guest at the switch to post-copy. Unset one of them."

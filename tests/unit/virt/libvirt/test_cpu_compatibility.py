@@ -141,12 +141,12 @@ def describe(monkeypatch):
 def accepts(monkeypatch):
     """Whether a destination gets past its checks, to the first change."""
     monkeypatch.setattr(live.domains, "find", lambda *_: None)
-    monkeypatch.setattr(live.lifecycle, "remove", Mock(side_effect=NotImplementedError))
+    monkeypatch.setattr(live.lifecycle, "remove", Mock(side_effect=InterruptedError))
 
     def call(destination, description):
-        with pytest.raises((CannotMigrate, NotImplementedError)) as raised:
+        with pytest.raises((CannotMigrate, InterruptedError)) as raised:
             live.offer(replace(destination, name="two"), "migration", guest({}), description)
-        return raised.type is NotImplementedError
+        return raised.type is InterruptedError
 
     return call
 

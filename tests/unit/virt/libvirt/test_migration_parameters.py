@@ -59,12 +59,15 @@ def test_the_downtime_grows_in_steps_that_depend_on_the_size(seconds: int, milli
     assert compute_max_downtime(LibvirtSettings(), Plan("m", 2 << 30, (1 << 30,)), seconds) == milliseconds
 
 
-def test_parallel_connections_with_post_copy_need_a_qemu_that_can_do_both() -> None:
+def test_parallel_connections_that_qemu_cannot_provide_stop_the_agent() -> None:
     options = {"live_migration_parallel_connections": 2, "live_migration_permit_post_copy": True}
     host = replace(HOST, settings=LibvirtSettings(**options))
     resources._check_migration_options(host, 10_001_000)
     with pytest.raises(ConfigError, match=r"needs QEMU 10\.1"):
         resources._check_migration_options(host, 10_000_000)
+    host = replace(HOST, settings=LibvirtSettings(live_migration_parallel_connections=256))
+    with pytest.raises(ConfigError, match="limit of 255"):
+        resources._check_migration_options(host, 10_001_000)
 
 
 def test_the_uri_for_peers_follows_the_options() -> None:
