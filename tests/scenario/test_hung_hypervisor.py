@@ -78,6 +78,16 @@ def test_a_hung_host_is_up_gets_no_servers_says_why_and_recovers(here, server, c
     boot(here.admin.at("2.74"), host=ONE)
 
 
+def test_a_hung_host_is_no_destination_of_a_move_or_a_recovery(here, command):
+    server = boot(here.admin.at("2.74"), host=TWO, metadata={"kilonova:ha": "rebuild"})["id"]
+    assert command("ha", "plan", TWO)[0] == 0
+    hang(here)
+    assert command("ha", "plan", TWO)[0] == 1
+    request = {"os-migrateLive": {"host": None, "block_migration": "auto"}}
+    assert here.admin.at("2.33").status("POST", f"/servers/{server}/action", request) == 400
+    assert show(here, server) == ("ACTIVE", TWO)
+
+
 def test_a_host_that_is_drained_during_a_hang_stays_disabled(here, command):
     hang(here)
     assert command("host", "drain", ONE)[0] == 0

@@ -53,6 +53,7 @@ def daemon(monkeypatch):
     made, binding = Libvirt(), MagicMock(libvirtError=type("LibvirtError", (Exception,), {}))
     for module in (connection, errors, events, guest_list, health, domains):
         monkeypatch.setattr(module, "libvirt", binding)
+    monkeypatch.setattr(connection, "threads", Mock(start=lambda _name, run: run() or Mock()))  # so it is never late
     monkeypatch.setattr(connection, "open_uri", made.open)
     monkeypatch.setattr(connection, "_start_event_loop", lambda: None)
     monkeypatch.setattr(domains, "read_record", lambda domain: Record(made.specs[domain.UUIDString()]))
@@ -94,7 +95,7 @@ def lock(daemon, driver, pool, server):
     """Lock a domain, with a command that waits for it. Returns once the driver has reported the fault."""
     daemon.locked = server
     pool.submit(change, driver, server, domains.get)
-    wait_until(lambda: driver.host_faults() == {HOST: "blocked"})
+    wait_until(lambda: driver.host_faults() == {HOST: "blocked"} and driver._calls[HOST]._is_stuck(server))
 
 
 def list_held(driver):
