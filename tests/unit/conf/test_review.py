@@ -175,7 +175,7 @@ def test_config_check_classifies_each_option_for_the_chosen_services(write, caps
 @pytest.mark.parametrize(
     ("installer", "unsupported"),
     [
-        ("kolla-ansible", "novncproxy_host novncproxy_port api_servers skip_cpu_compare_on_dest"),
+        ("kolla-ansible", "novncproxy_host novncproxy_port api_servers"),
         ("openstack-ansible", ""),
         ("openstack-helm", ""),
         ("devstack", "pointer_model libvirt_disable_apic"),
