@@ -41,9 +41,14 @@ class AgentBuilder:
         try:
             return create_agent_service(conf, self._heartbeat.close)
         except ConfigError as error:
-            if self._heartbeat.has_hosts and isinstance(error.__cause__, HypervisorUnreachable):
+            if self._heartbeat.has_hosts and _is_due_to_hypervisor(error):
                 raise HypervisorUnreachable(str(error)) from error
             raise
+
+
+def _is_due_to_hypervisor(error: BaseException) -> bool:
+    cause = error.__cause__  # `open_driver` wraps the ConfigError of a factory in another
+    return cause is not None and (isinstance(cause, HypervisorUnreachable) or _is_due_to_hypervisor(cause))
 
 
 def create_agent_service(conf: Any, before_start: Callable[[], None] = lambda: None) -> Cloud:
