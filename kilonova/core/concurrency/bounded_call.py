@@ -34,12 +34,6 @@ class BoundedCall(Generic[T]):
         self._lock = threading.Lock()
         self._run: _Run | None = None
 
-    @property
-    def pending_seconds(self) -> float:
-        """How long the current run has lasted; 0 if there is none."""
-        run = self._run
-        return 0.0 if run is None or run.done.is_set() else clock.monotonic() - run.started_at
-
     def __call__(self) -> T:
         """Return the result of a run that starts after this call, or raise its error. Concurrent callers share one."""
         if (earlier := self._run) is not None:

@@ -184,11 +184,7 @@ class LibvirtDriver:
         return list(self.host_faults())
 
     def host_faults(self) -> Mapping[str, HostFault]:
-        return {name: fault for name in self._hosts if (fault := self._find_fault(name))}
-
-    def _find_fault(self, host: str) -> HostFault | None:
-        is_late = self._queries[host, resources.get_state].pending_seconds > self._hosts[host].connection.patience
-        return self._probes[host].find_fault() or ("storage" if is_late else None)  # it also asks Ceph
+        return {name: fault for name, probes in self._probes.items() if (fault := probes.find_fault())}
 
     def hosts(self) -> Sequence[str]:
         return tuple(self._hosts)
