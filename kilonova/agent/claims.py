@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -25,15 +25,17 @@ from kilonova.agent.memory_claims import MemoryClaims
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.bus.port_devices import ChoosePortDevices, PortDevices
-from kilonova.core import clock
+from kilonova.core import clock, states
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.serialization import dump_host
 from kilonova.core.pci import mdev, ports
 from kilonova.core.pci import pools as pci
 from kilonova.core.scheduling.host_fit import HardwareRequest
-from kilonova.virt.driver import Driver, Inventory, Pinning, need, offers
+from kilonova.virt.driver import Driver, GuestNotFound, GuestUnharmed, Inventory, Lifecycle, Pinning, need, offers
+from kilonova.virt.guest_specs import StoredSpecs
 from kilonova.virt.host import DedicatedResources
 
+_ACTIVE: Final = (states.RUNNING, states.POWER_PAUSED)
 _RESERVATION_S: Final = 900.0  # longer than a build usually waits for its volumes
 
 Allocator = Callable[[Sequence[DedicatedResources]], DedicatedResources]
@@ -105,6 +107,9 @@ class Claims:
             return
         offered, slots = self._get_hardware(host), {vif.id: vif.pci_slot for vif in guest.vifs if vif.pci_request}
         amounts = self._fetch_mdev_amounts(host, guest.uuid, classes, beside) if classes else {}
+        if guest.pci_requests and not beside:
+            with suppress(GuestNotFound):
+                self.check_devices(host, guest.uuid)
 
         def allocate(others: Sequence[DedicatedResources]) -> DedicatedResources:
             existing = None if beside else _find(others, guest.uuid)
@@ -123,6 +128,23 @@ class Claims:
                 unmanaged_pci_devices=tuple(address for address in held.pci_devices if address in unmanaged),
                 mdevs=held.mdevs,
             )
+
+    def check_devices(self, host: str, server: str) -> None:
+        """Raise GuestUnharmed if an inactive guest would get a PCI device that `[pci] device_spec` does not offer.
+
+        A reboot of the host can give the address of a guest's device to another one. The driver compares vendor and
+        product IDs, so this is only for aliases that name none. Raises GuestNotFound.
+        """
+        if not (self.settings.for_host(host).device_spec and offers(self._driver, StoredSpecs)):
+            return
+        guest = need(self._driver, StoredSpecs).spec(host, server)
+        models = (model for request in guest.pci_requests for model in request.specs)
+        if all({"vendor_id", "product_id"} <= model.keys() for model in models):
+            return
+        offered = {row.device.address for row in self._get_hardware(host).devices}
+        is_active = need(self._driver, Lifecycle).guest(host, server).power_state in _ACTIVE
+        if not (is_active or offered.issuperset(guest.pci_devices)):
+            raise GuestUnharmed(reason="the host offers no device at the address of one of its PCI devices")
 
     @contextmanager
     def claim_port(self, host: str, server: str, vif: Vif | None) -> Iterator[None]:

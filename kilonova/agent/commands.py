@@ -165,6 +165,8 @@ def power(driver: Driver, claims: Claims, request: guest_commands.Power) -> Resu
         with claims.claim(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
             return _build_state_result(lifecycle.start(host, guest))
+    if request.state in ("running", "reboot-soft"):
+        claims.check_devices(host, server)
     timeout = request.timeout
     if request.state == "shutdown" and timeout:
         timeout = guest_checks.get_shutdown_timeout(driver, claims.settings, host, server)

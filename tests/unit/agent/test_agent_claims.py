@@ -7,9 +7,11 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from kilonova.agent import commands
 from kilonova.agent.claims import Claims
 from kilonova.agent.device_fit import ClaimRefused
 from kilonova.agent.hardware import CpuSetsInvalid, build_topology, get_cpu_sets
@@ -17,14 +19,15 @@ from kilonova.agent.inventory import CardSpecInvalid, build_host_report, build_p
 from kilonova.agent.reserved_pages import ReservedPages
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
-from kilonova.core import ids
+from kilonova.bus.guest_commands import Power
+from kilonova.core import ids, states
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.cpus import format_mask, list_cpus
 from kilonova.core.numa.serialization import load_guest, load_host
 from kilonova.core.pci.devices import parse_specs
 from kilonova.core.pci.pools import from_json
 from kilonova.core.pci.requests import PciRequest
-from kilonova.virt.driver import GuestAborted
+from kilonova.virt.driver import GuestAborted, GuestUnharmed
 from kilonova.virt.host import Usage
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.hardware import Hardware, HardwareInvalid
@@ -288,3 +291,19 @@ def test_a_card_is_reported_to_placement_whole_or_in_functions(driver: Simulated
 def test_hardware_that_cannot_be_is_refused(tmp_path: Path, hardware: Hardware) -> None:
     with pytest.raises(HardwareInvalid):
         build_driver(tmp_path, hardware)
+
+
+def test_a_guest_does_not_start_with_a_device_that_the_host_does_not_offer(driver, claims):
+    """An alias for a resource class names no model, and after a reboot another device has the guest's address."""
+    any_device = spawn(driver, claims, guest(requests=(PciRequest("r", 1, ({"vendor_id": "10de"},), "gpu"),)))
+    one_model = spawn(driver, claims, guest(requests=gpu()))
+    changed = Claims(driver, dataclasses.replace(SETTINGS, device_spec=parse_specs(('{"vendor_id": "8086"}',))))
+    ticket = Mock(host=HOST, server=any_device.uuid)
+    commands.power(driver, changed, Power(ticket, "running"))
+    for made in (any_device, one_model):
+        driver.power(HOST, made.uuid, "suspended", 0)
+    changed.check_devices(HOST, one_model.uuid)
+    for spec in (None, any_device):
+        with pytest.raises(GuestUnharmed, match="offers no device at the address"):
+            commands.power(driver, changed, Power(ticket, "running", guest=spec))
+    assert commands.power(driver, claims, Power(ticket, "running")) == {"power_state": states.RUNNING}
