@@ -20,7 +20,7 @@ LOG = logging.getLogger(__name__)
 
 _HOST_MODEL: Final = "cpu/mode[@name='host-model']"
 _DEFAULT_MODEL: Final = "qemu64"
-_ONLY_ON_REQUEST: Final = "topoext"  # QEMU gives it to guests with an EPYC model, but leaves it out of the host model
+_ONLY_ON_REQUEST: Final = "topoext"  # QEMU emulates it for EPYC models on any host, but leaves it out of the host model
 _NOT_MIGRATABLE: Final = "invtsc"  # the host model has it, but QEMU leaves it out of host-passthrough
 
 
@@ -95,17 +95,14 @@ def check_incoming(host: Hypervisor, cpu: str | None, machine: str) -> None:
         LOG.warning("The CPU of an incoming guest cannot be compared with that of %s: it is unknown", host.name)
         return
     with errors.translate(host.name, CannotMigrate):
-        compared, strict = _remove_unreported_flags(host, cpu), libvirt.VIR_CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE
+        compared, strict = _remove_unreported_flag(cpu), libvirt.VIR_CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE
         host.connection.get().compareHypervisorCPU(None, None, machine, host.settings.virt_type, compared, strict)
 
 
-def _remove_unreported_flags(host: Hypervisor, xml: str) -> str:
-    """Remove the flags from a guest's CPU that this host's CPU has, and that libvirt would miss all the same."""
+def _remove_unreported_flag(xml: str) -> str:
     cpu = ET.fromstring(xml)
     for feature in cpu.findall(f"feature[@name='{_ONLY_ON_REQUEST}'][@policy='require']"):
-        physical = ET.fromstring(host.connection.get().getCapabilities()).findall("host/cpu")
-        if physical and _ONLY_ON_REQUEST in _expand(host, *physical):
-            cpu.remove(feature)
+        cpu.remove(feature)
     return to_text(cpu)
 
 

@@ -169,9 +169,6 @@ def test_a_destination_refuses_a_guest_whose_cpu_it_lacks_unless_told_not_to_com
 def test_an_equal_amd_host_takes_a_guest_with_topoext_although_kvm_does_not_report_it(describe, accepts):
     description = describe(create_host(), f"<cpu mode='custom'><model>Old</model>{features(['topoext'])}</cpu>")
     assert accepts(create_host(), description)
-    other = create_host()
-    other.connection.get().getCapabilities = lambda: "<c><host><cpu><model>Old</model></cpu></host></c>"
-    assert not accepts(other, description)
 
 
 def test_a_flag_that_the_guest_does_not_get_need_not_be_on_the_destination(describe, accepts):
