@@ -114,7 +114,7 @@ def test_the_plans_of_drains_and_rebalancing_name_the_servers_that_their_batches
         invalid: "Its metadata has kilonova:rebalance=never, which is invalid: it is not a boolean-like value.",
         by_flavor: "Its flavor has kilonova:rebalance=no.",
     }
-    drain = move_batches.plan_drain(cloud.api, ADMIN, HOST)
+    drain = sorted(move_batches.plan_drain(cloud.api, ADMIN, HOST), key=lambda member: member.server != busy)
     assert [(member.status, member.destination is None) for member in drain] == [("stays", True)] + [
         ("waiting", False)
     ] * 4
