@@ -14,6 +14,7 @@ from xml.etree import ElementTree as ET
 from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.virt.driver import ConsoleUnavailable, GuestFailed, GuestOff
 from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host import guest_list
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.privileged import as_root
 
@@ -97,7 +98,7 @@ def find_free_serial_port(host: Hypervisor) -> int | None:
     if host.socket_dir is not None or not host.settings.serial_enabled:
         return None
     first, last = map(int, host.settings.serial_port_range.split(":"))
-    serials = (domains.read_xml(domain).find("devices/serial/source") for domain, _ in domains.list_with_records(host))
+    serials = (guest.serial for guest in guest_list.get(host).read().values())
     ports, taken = range(first, last + 1), {_get_port(serial, "service") for serial in serials if serial is not None}
     for _ in ports:
         if (port := ports[next(_port_counter) % len(ports)]) not in taken and _can_listen(

@@ -23,6 +23,7 @@ from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, passthrough
+from kilonova.virt.libvirt.host import guest_list
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -70,7 +71,7 @@ def migrate(host: Hypervisor, server: str, plan: Plan) -> Progress:
 
 def outgoing(host: Hypervisor) -> Mapping[str, Phase]:
     """Return the phase of each outgoing live migration of the host, by migration id."""
-    notes = (read_state(get_state_path(host, domain.UUIDString())) for domain in host.connection.get().listAllDomains())
+    notes = (read_state(get_state_path(host, server)) for server in guest_list.get(host).read())
     return {note.migration: note.phase for note in notes if isinstance(note, OutgoingState)}
 
 

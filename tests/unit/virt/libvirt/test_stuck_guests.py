@@ -14,14 +14,14 @@ from kilonova.core import ids, states
 from kilonova.virt.driver import GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import driver as driver_module
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import connection, events, guest_calls, guest_list, health
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from tests.support.waiting import TIMEOUT, wait_until
 
-HOST = "one"
+HOST, SETTINGS = "one", LibvirtSettings(serial_enabled=True)
 
 
 class Libvirt:
@@ -58,6 +58,7 @@ def daemon(monkeypatch):
     monkeypatch.setattr(connection, "_start_event_loop", lambda: None)
     monkeypatch.setattr(domains, "read_record", lambda domain: Record(made.specs[domain.UUIDString()]))
     monkeypatch.setattr(domains, "get_power_state", lambda _domain: states.RUNNING)
+    monkeypatch.setattr(domains, "read_xml", lambda _domain: Mock(find=lambda _path: None))
     for name in ("nova_domains", "orphans", "image_cache", "image_cache_records", "ceph_startup"):
         monkeypatch.setattr(driver_module, name, MagicMock())
     return made
@@ -73,7 +74,7 @@ def driver(daemon, stuck, tmp_path):
     link = connection.Connection("qemu:///system", patience=TIMEOUT)
     link.get()
     link.patience, link.stall_seconds = 0.4, 0.05
-    host = Hypervisor(name=HOST, connection=link, settings=LibvirtSettings(), sources=Mock(), instances_path=tmp_path)
+    host = Hypervisor(name=HOST, connection=link, settings=SETTINGS, sources=Mock(), instances_path=tmp_path)
     earlier = set(threading.enumerate())
     with closing(driver_module.LibvirtDriver([host])) as made:
         yield made
@@ -119,6 +120,13 @@ def test_claims_and_usage_follow_the_other_guests_while_a_domain_is_locked(daemo
     daemon.unlocked.set()
     wait_until(lambda: not driver.host_faults())
     assert list_held(driver) == {stuck, new}
+
+
+def test_a_migration_and_a_serial_console_need_no_new_list_of_domains(daemon, driver, pool, stuck):
+    driver.watch(Mock())
+    lock(daemon, driver, pool, stuck)
+    assert pool.submit(driver.outgoing, HOST).result(TIMEOUT) == {}
+    assert pool.submit(consoles.find_free_serial_port, driver.hypervisor(HOST)).result(TIMEOUT)
 
 
 def test_nothing_is_claimed_by_a_list_that_may_lack_a_guest(daemon, driver, pool, stuck):
