@@ -17,6 +17,8 @@ def test_all_options_are_read_and_one_user_calls_all_services(release, code_of, 
         conf = load([path], application="placement" if name == "placement" else "compute")
         if name in ("kilonova", "agent", "libvirt-agent"):
             users = ServiceUsers(conf)
-            assert {users.find_credentials_group(group) for group in SERVICES} == {"keystone_authtoken"}
+            has_own_group = name == "kilonova" and release not in ("66f92a6", "cd224b9")
+            expected = "service_user" if has_own_group else "keystone_authtoken"
+            assert {users.find_credentials_group(group) for group in SERVICES} == {expected}
             assert len({users.get_tokens(group) for group in SERVICES}) == 1
     assert caplog.messages == []
