@@ -17,7 +17,7 @@ DURATIONS ?= 5
 WORKERS ?= auto
 HASH_SEED := 0
 PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --durations=$(DURATIONS)
-OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack --ignore=tests/takeover
+OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack --ignore=tests/takeover --ignore=tests/kvm
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-resources openstack-guest openstack-servers openstack-kills openstack-tempest openstack-shares openstack-accelerators \

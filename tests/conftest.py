@@ -47,7 +47,7 @@ class _Scheduling(LoadScopeScheduling):
     """Gives the tests of a file to one worker, so that they meet their module's cloud in the same order in every run.
 
     All clouds on database servers go to one worker, because two at once need more connections than a server allows.
-    The cases of the fault matrix restore a checkpoint first, so they can run anywhere.
+    The cases of the fault matrix restore a checkpoint first, so they can run anywhere. Each KVM host has a folder.
     """
 
     def _split_scope(self, nodeid: str) -> str:
@@ -55,6 +55,8 @@ class _Scheduling(LoadScopeScheduling):
         if on_server or nodeid.startswith("tests/deploy/"):
             return "servers"
         file = nodeid.partition("::")[0]
+        if file.startswith("tests/kvm/"):
+            return file.rpartition("/")[0]
         return nodeid if file in ("tests/workflows/test_every_workflow.py", "tests/takeover/test_releases.py") else file
 
 

@@ -82,10 +82,10 @@ class Barbican:
 
 
 @contextmanager
-def volume_type(project, *, luks=False, qos=None):
-    """Yield the id of a new volume type in the pool `one`. The project's volumes are deleted before it."""
+def volume_type(project, *, luks=False, qos=None, backend="one"):
+    """Yield the id of a new volume type on a back end. The project's volumes are deleted before it."""
     cinder, name = project.admin.volume, f"type-{uuid.uuid4().hex[:8]}"
-    body = {"volume_type": {"name": name, "extra_specs": {"volume_backend_name": "one"}}}
+    body = {"volume_type": {"name": name, "extra_specs": {"volume_backend_name": backend}}}
     made = cinder.post("/types", body)["volume_type"]["id"]
     if luks:
         encryption = {"provider": "luks", "cipher": "aes-xts-plain64", "key_size": 256, "control_location": "front-end"}

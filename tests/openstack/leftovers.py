@@ -4,7 +4,7 @@ import json
 import re
 from collections import Counter
 
-from tests.openstack.access import ADDRESSES, HOSTS, control, output, wait_long
+from tests.openstack.access import ADDRESSES, ETC, HOSTS, control, output, wait_long
 
 UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 INVENTORY = (
@@ -28,8 +28,10 @@ def differences(project):
     if project.shares:
         needed.update(_needed_for_shares(project, servers))
         found.update(_in_manila(project), _mounts())
-    if "vms" in output("ceph", "osd", "pool", "ls").split():
-        found.update(_in_disk_pools(project))
+    if (ETC / "ceph/ceph.conf").exists():
+        found.update(_in_ceph())
+        if "vms" in output("ceph", "osd", "pool", "ls").split():
+            found.update(_in_disk_pools(project))
     if project.profiles:
         needed.update(_needed_for_accelerators(project, servers))
         found.update(_in_cyborg(project))
@@ -56,6 +58,7 @@ def _needed(project, servers, ports):
             needed |= {f"port {port['id']}", f"port {port['id']} of {name}"}
             if host:
                 needed.add(f"binding {port['id']} on {host} ACTIVE")
+            if host and port["binding:vnic_type"] == "normal":
                 needed |= {f"{kind} {_tap(port)} on {host}" for kind in ("tap", "switch-port")}
         for volume in server["os-extended-volumes:volumes_attached"]:
             attached.add(volume["id"])
@@ -120,9 +123,8 @@ def _in_cyborg(project):
 def _found(project, ports):
     yield from _in_neutron(project, ports)
     yield from _in_cinder(project)
-    yield from _in_ceph()
     yield from _in_placement(project)
-    for host in HOSTS:
+    for host in project.hosts:
         yield from _on_host(project, host)
     for image in project.admin.image.get(f"/images?owner={project.id}")["images"]:
         shelved = image["name"].endswith("-shelved") and f"of shelved {image.get('instance_uuid')}"

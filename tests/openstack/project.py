@@ -7,7 +7,8 @@ import uuid
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 
-from tests.openstack.access import User, output, wait_long
+from kilonova.tiny_image.build import PROPERTIES
+from tests.openstack.access import ETC, HOSTS, User, output, wait_long
 
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 MIGRATE = {"host": None, "block_migration": "auto"}
@@ -26,13 +27,13 @@ def new_project(folder):
 class Project:
     """A test project. `volumes`, `ports`, `images` and `shares` hold the ids that the test created: no leaks.
 
-    profiles: the number of devices of each device profile that the test created.
+    profiles: the number of devices of each device profile that the test created. hosts: those that the test may use.
     """
 
     def __init__(self, folder, undo):
         self._undo, self.key = undo, folder / "key"
         self.volumes, self.ports, self.images, self.shares = set(), set(), set(), set()
-        self.profiles = {}
+        self.profiles, self.hosts = {}, HOSTS
         self.admin = User("admin", "admin")
         self._add_member(f"test-{uuid.uuid4().hex[:8]}")
         self._add_network()
@@ -105,14 +106,23 @@ class Project:
         self.await_volume(made, status="available")
         return made
 
-    def new_port(self):
-        made = self.member.network.create("port", network_id=self.network)["id"]
+    def new_image(self, **properties):
+        """Return a copy of tiny with more properties."""
+        fields = {"name": "copy", "disk_format": "qcow2", "container_format": "bare"} | PROPERTIES | properties
+        made = self.member.image.post("/images", fields)["id"]
+        self.images.add(made)
+        self.member.image.upload(f"/images/{made}/file", (ETC.parent / "tiny.qcow2").read_bytes())
+        return made
+
+    def new_port(self, **fields):
+        made = self.member.network.create("port", **{"network_id": self.network} | fields)["id"]
         self.ports.add(made)
         return made
 
-    def new_isolated_network(self):
-        """Return a network without a gateway."""
-        made = self._create(self.member.network, "network", name="isolated")
+    def new_isolated_network(self, physical=None):
+        """Return a network without a gateway. physical: the physical network of a flat one."""
+        flat = {"provider:network_type": "flat", "provider:physical_network": physical} if physical else {}
+        made = self._create(self.admin.network, "network", name="isolated", project_id=self.id, **flat)
         self.member.network.create("subnet", network_id=made, cidr="10.9.0.0/24", ip_version=4, gateway_ip=None)
         self._undo.callback(self.clear)  # its ports go first
         return made

@@ -14,6 +14,7 @@ FOLDERS = {
     "tests/deploy/": "integration",
     "tests/faults/": "integration",
     "tests/guests/": "integration",
+    "tests/kvm/": "full",
     "tests/openstack/test_one_guest.py": "integration",
     "tests/openstack/": "full",
     "tests/takeover/": "full",

@@ -26,6 +26,15 @@ configure_kilonova() { # etc/extra.conf, if somebody has written it, overrides t
     done
 }
 
+up_agents() {
+    local n
+    for n in 1 2; do
+        await test -e "$STATE/done/host$n-secret"
+        prepare_agent $n
+        start kn-agent$n host$n "${AS_AGENT[@]}" "${KILONOVA[@]}" agent --config-file "$ETC/agent$n.conf"
+    done
+}
+
 up_kilonova() {
     local n config=(--config-file "$ETC/kilonova.conf") placement=(--config-file "$ETC/placement.conf")
     configure_kilonova
@@ -43,11 +52,7 @@ up_kilonova() {
     start kn-consoleproxy controller "${KILONOVA[@]}" consoleproxy --host "$CONTROLLER" "${config[@]}"
     start kn-conductor controller "${KILONOVA[@]}" conductor --instance 1 "${config[@]}"
     start kn-scheduler controller "${KILONOVA[@]}" scheduler --instance 1 "${config[@]}"
-    for n in 1 2; do
-        await test -e "$STATE/done/host$n-secret"
-        prepare_agent $n
-        start kn-agent$n host$n "${AS_AGENT[@]}" "${KILONOVA[@]}" agent --config-file "$ETC/agent$n.conf"
-    done
+    up_agents
     for n in "${KILONOVA_PROCESSES[@]}"; do await_ready "$n"; done
     once kilonova-hosts "${KILONOVA[@]}" cell discover_hosts "${config[@]}"
     populate flavors

@@ -122,15 +122,15 @@ def networks():
             neutron.put(f"/routers/{router}/add_router_interface", json={"subnet_id": subnet})
 
 
-def volumes():
+def volumes(*backends):
     cinder = adapter.Adapter(ADMIN, endpoint_override="http://controller:8776/v3")
-    for name in ("one", "two"):
+    for name in backends:
         ensure(cinder, "/types", "volume_type", {"name": name}, extra_specs={"volume_backend_name": name})
 
 
-def check_pools():
-    """Fail until Cinder's scheduler knows both pools: before that, a new volume would go to `error`."""
-    assert len(ADMIN.get("http://controller:8776/v3/scheduler-stats/get_pools").json()["pools"]) == 2
+def check_pools(*backends):
+    """Fail until Cinder's scheduler knows all pools: before that, a new volume would go to `error`."""
+    assert len(ADMIN.get("http://controller:8776/v3/scheduler-stats/get_pools").json()["pools"]) == len(backends)
 
 
 def flavors():

@@ -2,7 +2,7 @@
 # Configures and starts the services beside Kilonova. All of it runs on the controller, and can be repeated.
 
 CONTROLLER=198.51.100.10
-GLANCE_TEMPLATES=() NEUTRON_TEMPLATES=() # see takeover.sh
+GLANCE_TEMPLATES=() NEUTRON_TEMPLATES=() CINDER_TEMPLATES=() VOLUME_TYPES=(one two) # see takeover.sh and kvm.sh
 FSID=5b1e6a52-7c0d-4f39-9a44-0c6f1d2e8b73
 POPULATE=(env "PYTHONPATH=$ROOT" "$ROOT/.venv/bin/python" "$SETUP/populate.py")
 
@@ -132,7 +132,7 @@ make_ceph_monitor() {
 
 make_ceph_pool() { ceph osd pool create "$1" 4 && ceph osd pool application enable "$1" rbd; }
 
-up_ceph() {
+up_storage() {
     render ceph ceph.conf >/etc/ceph/ceph.conf
     once ceph-monitor make_ceph_monitor
     start ceph-mon controller ceph-mon -f -i a
@@ -151,20 +151,24 @@ up_ceph() {
     ready Ceph
 }
 
+prepare_cinder() { :; } # see kvm.sh
+await_storage() { await runs ceph-osd; }
+
 up_cinder() {
-    configure cinder cinder.conf every-service.conf
+    configure cinder cinder.conf "${CINDER_TEMPLATES[@]}" every-service.conf
     configure cinder cinder-rootwrap.conf
     ln -sf /usr/bin/env "$STATE/bin/sudo" # Cinder calls sudo although it runs as root
+    prepare_cinder
     once cinder-tables cinder-manage --config-file "$ETC/cinder.conf" db sync
     serve cinder 8776 cinder.conf cinder.wsgi.api:application
     await_rabbitmq
-    await runs ceph-osd
+    await_storage
     start cinder-scheduler controller cinder-scheduler --config-file "$ETC/cinder.conf"
     start cinder-volume controller cinder-volume --config-file "$ETC/cinder.conf"
     await_api cinder http://controller:8776
     await_keystone
-    populate volumes
-    await_process cinder-volume "${POPULATE[@]}" check_pools
+    populate volumes "${VOLUME_TYPES[@]}"
+    await_process cinder-volume "${POPULATE[@]}" check_pools "${VOLUME_TYPES[@]}"
     ready Cinder
 }
 

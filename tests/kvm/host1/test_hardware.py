@@ -1,0 +1,132 @@
+"""Dedicated hardware for one guest, and limits for another."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+
+from tests.kvm.guests import Guest
+from tests.openstack.access import ETC, control, wait_long
+
+CONTROLLER = "172.24.4.1"
+INBOUND, OUTBOUND = 40, 100  # kB/s
+SECONDS = 15
+BURN = f"timeout {SECONDS} sh -c 'while :; do :; done' || true"
+
+
+def read_device():
+    """Return the marker of the disk that the emulator shows host1 as a PCI device."""
+    return (ETC.parent / "machines/device").read_text().partition("\n")[0]
+
+
+@pytest.fixture(scope="module")
+def direct_port(project, host):
+    """A port of the type `direct`, which Neutron's SR-IOV agent binds."""
+    neutron = project.admin.network
+    control("call", "up_sriov_agent")
+    try:
+        network = project.new_isolated_network("sriov")
+        wait_long(lambda: neutron.get("/agents?binary=neutron-sriov-nic-agent&alive=true")["agents"], interval=5)
+        yield project.new_port(network_id=network, **{"binding:vnic_type": "direct"})
+    finally:
+        project.clear()
+        host.run("systemctl stop sriov-agent")
+
+
+@pytest.fixture(scope="module")
+def dedicated(project, host, direct_port):
+    specs = {"hw:cpu_policy": "dedicated", "hw:mem_page_size": "large", "pci_passthrough:alias": "disk:1"}
+    networks = [{"uuid": project.network}, {"port": direct_port}]
+    guest = Guest.start(project, host, flavorRef=project.new_flavor(specs), networks=networks)
+    guest.markers["device"] = read_device()
+    return guest
+
+
+@pytest.fixture(scope="module")
+def limited(project, host):
+    specs = {"quota:cpu_period": 100_000, "quota:cpu_quota": 50_000, "quota:cpu_shares": 300}
+    specs |= {"quota:vif_inbound_average": INBOUND, "quota:vif_outbound_average": OUTBOUND}
+    return Guest.start(project, host, flavorRef=project.new_flavor({key: str(value) for key, value in specs.items()}))
+
+
+def list_guest_ticks(host):
+    """Return the time that each CPU of the host has spent in guests."""
+    return [int(line.split()[9]) for line in host.run("grep '^cpu[0-9]' /proc/stat").splitlines()]
+
+
+def test_a_pinned_guest_runs_on_the_dedicated_cpu(dedicated, host):
+    before = list_guest_ticks(host)
+    dedicated.run(BURN)
+    shared, own = (after - earlier for after, earlier in zip(list_guest_ticks(host), before, strict=True))
+    assert own > 10 * max(shared, 1)
+
+
+def test_the_memory_of_a_guest_is_in_huge_pages(dedicated, host):
+    assert host.run(f"grep HugetlbPages /proc/$(cat /run/libvirt/qemu/{dedicated.domain}.pid)/status").split()[
+        1
+    ] == str(128 * 1024)
+
+
+def test_a_guest_writes_to_a_disk_controller_that_vfio_passes_through(dedicated):
+    dedicated.mark()
+    assert read_device() == dedicated.markers["device"]
+
+
+def test_a_guest_has_the_virtual_function_of_its_port(dedicated, direct_port, host):
+    assert dedicated.run("cat /sys/bus/pci/devices/*/device").split().count("0x10ca") == 1
+    port = dedicated.project.admin.network.get(f"/ports/{direct_port}")["port"]
+    assert (port["status"], port["binding:vif_type"]) == ("ACTIVE", "hw_veb")
+    profile = port["binding:profile"]
+    assert host.run(f"readlink /sys/bus/pci/devices/{profile['pci_slot']}/driver").endswith("vfio-pci")
+    assert f"vf {profile['vf_num']} link/ether {port['mac_address']}" in " ".join(host.run("ip link show eth3").split())
+
+
+def test_the_cgroup_limits_the_cpu_time_of_a_busy_guest(limited, host):
+    scope = f"/sys/fs/cgroup/machine.slice/*{limited.domain[-8:]}.scope"
+
+    def read_times():
+        words = host.run(f"cat /proc/uptime {scope}/libvirt/vcpu0/cpu.stat").split()
+        return float(words[0]), int(words[3]) / 1e6, int(words[words.index("nr_throttled") + 1])
+
+    before = read_times()
+    limited.run(BURN)
+    elapsed, used, throttled = (after - earlier for after, earlier in zip(read_times(), before, strict=True))
+    assert throttled > SECONDS
+    assert used / elapsed < 0.55
+    assert host.run(f"cat {scope}/cpu.weight") == "300"
+
+
+def measure(guest):
+    """Return the kB/s that a guest receives and sends over TCP."""
+
+    def send(connection):
+        with suppress(OSError):
+            while True:
+                connection.sendall(bytes(4096))
+
+    def receive(connection):
+        return sum(iter(lambda: len(connection.recv(65536)), 0))
+
+    def transfer(command, serve):
+        def accept():
+            with server.accept()[0] as connection:
+                connection.settimeout(60)
+                return serve(connection)
+
+        with socket.create_server((CONTROLLER, 0)) as server, ThreadPoolExecutor() as pool:
+            server.settimeout(60)
+            served = pool.submit(accept)
+            printed = guest.run(command.format(f"timeout {SECONDS} nc {CONTROLLER} {server.getsockname()[1]}"))
+            return int(served.result() or printed) / SECONDS / 1000
+
+    return transfer(f"sleep {SECONDS} | {{}} | wc -c", send), transfer("{} </dev/zero || true", receive)
+
+
+def test_both_bandwidth_limits_hold_also_after_a_hard_reboot(dedicated, limited):
+    assert min(measure(dedicated)) > 3 * OUTBOUND
+    first = measure(limited)
+    limited.act("reboot", {"type": "HARD"})
+    for received, sent in (first, measure(limited.booted())):
+        assert 0.5 * INBOUND < received < 1.3 * INBOUND
+        assert 0.6 * OUTBOUND < sent < 1.4 * OUTBOUND
