@@ -44,4 +44,4 @@ def assert_no_leftovers(project, hosts):
         found[:] = differences(project) + [line for host in hosts for line in list_on_host(project, host)]
         return not found
 
-    wait_long(is_clean, 180, interval=10, explain=lambda: "\n".join(found))
+    wait_long(is_clean, seconds=180, interval=10, explain=lambda: "\n".join(found))

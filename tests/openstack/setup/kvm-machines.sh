@@ -79,7 +79,7 @@ make_volume_groups() {
             vgcreate $name "$(losetup --find --show /srv/$name)"
         done
         modprobe -a target_core_iblock iscsi_target_mod nvmet_tcp
-        mkdir /sys/kernel/config/target/iscsi'
+        mkdir /etc/target /sys/kernel/config/target/iscsi'
 }
 
 up_storage() {
