@@ -10,6 +10,7 @@ import logging
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Protocol
 
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
@@ -97,9 +98,9 @@ class ServiceTokens:
         for service_type in types:
             for interface in interfaces:
                 criteria = {"service_type": service_type, "interface": interface, "region_name": region}
-                urls = catalog.get_urls(**criteria, service_name=name)
-                if urls:
-                    return str(urls[0])
+                with suppress(ValueError):  # the catalog has several aliases of the type, and none in the region
+                    if urls := catalog.get_urls(**criteria, service_name=name):
+                        return str(urls[0])
         return None
 
     def project_id(self) -> str:
