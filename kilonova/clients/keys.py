@@ -9,6 +9,7 @@ from __future__ import annotations
 import importlib.util
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final, TypeVar
 
@@ -65,6 +66,16 @@ class KeyManager:
         except KeyUnreadable:
             return False
         return True
+
+    def check_access(self) -> None:
+        """Ask as the service user for a secret that does not exist, which tests the endpoint and the token."""
+        from castellan.common.exception import ManagedObjectNotFoundError
+
+        def get_missing(ctx: Any) -> None:
+            with suppress(ManagedObjectNotFoundError):
+                self._backend.get(ctx, ids.new_uuid())
+
+        self._call("its API", None, get_missing)
 
     def read(self, secret: str, *, public: bool = False) -> bytes:
         """Return a secret's payload, read as the user. A certificate is returned in DER.
@@ -183,7 +194,7 @@ def _translate(error: Exception, subject: str, caller: str) -> Exception:
     status = next(filter(None, statuses), None)
     if status == 404 or type(error).__name__ == "ManagedObjectNotFoundError":
         return KeyMissing(reason=f"the key manager does not have {subject}")
-    if status == 401:
+    if status == 401 or any(type(item).__name__ == "HTTPAuthError" for item in chain):  # that one has no status
         return KeyForbidden(reason=f"the key manager does not accept the token of {caller}")
     if status == 403:
         return KeyForbidden(reason=f"the key manager denies {caller} access to {subject}")
