@@ -45,17 +45,15 @@ class AgentRunning(Conflict):
     code, message = "agent_running", "An agent runs with the state_path {path}. Stop it first."
 
 
-def connect(conf: Any, directory: Path, sources: Any = None) -> Hypervisor:
-    """Connect to this host's system libvirtd. Changes nothing. Raises ConfigError.
+def create_host(conf: Any, directory: Path, sources: Any = None) -> Hypervisor:
+    """Return this host as the configuration describes it, without connecting to libvirt. Raises ConfigError.
 
     sources: the agent's `Sources`; None for a command that creates no disk.
     """
-    if (reason := python_binding.get_import_error()) is not None:
-        raise ConfigError(reason)
     settings = LibvirtSettings.from_conf(conf)
     uri = settings.connection_uri or "qemu:///system"
     address = settings.live_migration_inbound_addr or settings.my_ip or conf.host
-    host = Hypervisor(
+    return Hypervisor(
         name=conf.host,
         connection=Connection(uri),
         settings=settings,
@@ -69,11 +67,18 @@ def connect(conf: Any, directory: Path, sources: Any = None) -> Hypervisor:
         run=as_root.run,
         os_vif=load_os_vif_settings(conf),
     )
+
+
+def connect(conf: Any, directory: Path, sources: Any = None) -> Hypervisor:
+    """Return the result of `create_host`, connected to the system libvirtd. Changes nothing. Raises ConfigError."""
+    if (reason := python_binding.get_import_error()) is not None:
+        raise ConfigError(reason)
+    host = create_host(conf, directory, sources)
     try:
         host.connection.get()
     except HypervisorUnreachable as error:
         raise ConfigError(
-            f"libvirt does not answer at {uri}. Start libvirtd, and check that this user may "
+            f"libvirt does not answer at {host.connection.uri}. Start libvirtd, and check that this user may "
             "connect to it and that [libvirt] connection_uri is right."
         ) from error
     return host

@@ -69,7 +69,7 @@ def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collectio
     settings, bus = host.settings, _choose_bus(host, spec, drive, device)
     slot = _find_free_slot(drive, bus, taken)
     element = ET.Element("disk", type=drive.type, device=device)
-    cache = _choose_cache_mode(host, drive)
+    cache = choose_cache_mode(host, drive)
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
     if drive.native_io:
         put(element, "driver/@io", "native" if cache in BUFFERED_MODES else "threads")
@@ -94,7 +94,8 @@ def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collectio
     return element
 
 
-def _choose_cache_mode(host: Hypervisor, drive: Drive) -> str:
+def choose_cache_mode(host: Hypervisor, drive: Drive) -> str:
+    """Return a drive's cache mode. Raises GuestFailed if it needs O_DIRECT, and its file system lacks that."""
     required = "none" if drive.shareable else lookup(host.settings.disk_cachemodes, drive.type)  # caches are per host
     cache = required or ("writeback" if host.settings.emulated and drive.type == "file" else "none")
     is_file = drive.type == "file" and drive.source  # a drive that is only validated has no source

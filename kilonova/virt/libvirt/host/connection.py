@@ -44,7 +44,7 @@ class Connection:
         self._connection: Any = None
         self._opener: threading.Thread | None = None
         self._deadline = 0.0
-        self._failure = ""
+        self.failure = ""  # why the last attempt to connect has failed
         self._users: dict[Connection, int] = {}  # the number of leases of each further connection
         self._thread = threading.local()  # attribute `leased`
 
@@ -112,14 +112,14 @@ class Connection:
         try:
             opened = open_uri(self.uri)
         except libvirt.libvirtError as error:
-            if self._failure != str(error):
+            if self.failure != str(error):
                 LOG.warning("libvirt cannot be reached at %s: %s", self.uri, error)
-            self._failure = str(error)
+            self.failure = str(error)
             return
         with suppress(libvirt.libvirtError):  # not supported by drivers that need no daemon
             opened.setKeepAlive(max(1, self.patience // (_KEEPALIVES + 1)), _KEEPALIVES)
         LOG.log(self._log_level, "Connected to libvirt at %s", self.uri)
-        self._connection, self._failure = opened, ""
+        self._connection, self.failure = opened, ""
 
 
 def open_uri(uri: str) -> Any:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final
 from xml.etree import ElementTree as ET
 
@@ -37,7 +37,13 @@ def list_guest_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
 
 
 def check_options(host: Hypervisor, host_caps: ET.Element, domain_caps: ET.Element) -> None:
-    """Raise ConfigError if no guest can start with `cpu_models` and `cpu_model_extra_flags`; log lesser problems.
+    """Raise ConfigError if no guest can start with `cpu_models` and `cpu_model_extra_flags`; log lesser problems."""
+    for warning in compare_options(host, host_caps, domain_caps):
+        LOG.warning("%s", warning)
+
+
+def compare_options(host: Hypervisor, host_caps: ET.Element, domain_caps: ET.Element) -> Iterator[str]:
+    """Yield the problems of the CPU options with which guests may still start. Raises ConfigError for the others.
 
     `compareHypervisorCPU` would reject CPUs that work: libvirt's models have flags that QEMU's lack, such as monitor
     and mpx, and QEMU reports some flags, such as topoext, only if a guest asks for them.
@@ -47,7 +53,7 @@ def check_options(host: Hypervisor, host_caps: ET.Element, domain_caps: ET.Eleme
         return
     models = [_get_spelling(host, name) for name in settings.cpu_models]
     if settings.cpu_mode == "none" and settings.cpu_model_extra_flags:
-        LOG.warning("[libvirt] cpu_model_extra_flags has no effect with cpu_mode = none")
+        yield "[libvirt] cpu_model_extra_flags has no effect with cpu_mode = none"
     _check_flag_names(host)
     if settings.emulated or domain_caps.find(f"{_HOST_MODEL}/model") is None:
         return
@@ -64,7 +70,7 @@ def check_options(host: Hypervisor, host_caps: ET.Element, domain_caps: ET.Eleme
                 "`virsh domcapabilities` lists as usable, or set [workarounds] skip_cpu_compare_at_startup."
             )
         if missing:
-            LOG.warning("KVM does not report these flags of [libvirt] %s: %s", source, ", ".join(sorted(missing)))
+            yield f"KVM does not report these flags of [libvirt] {source}: {', '.join(sorted(missing))}"
 
 
 def describe_passthrough(host: Hypervisor, domain: ET.Element) -> str | None:

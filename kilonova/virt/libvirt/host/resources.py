@@ -107,16 +107,26 @@ def _count_guests(host: Hypervisor) -> int:
     return sum(directory.owner == host.name for directory in directories)
 
 
-@lru_cache(maxsize=1024)
-def _inspect_machine(host: Hypervisor) -> _Machine:
-    connection, kind = host.connection.get(), host.settings.virt_type
-    host_caps = ET.fromstring(connection.getCapabilities())
-    if host_caps.find(f"guest/arch[@name='{ARCHITECTURE}']/domain[@type='{kind}']") is None:
+def has_virt_type(host_caps: ET.Element, kind: str) -> bool:
+    """Return whether libvirt's capabilities offer guests with a `virt_type`."""
+    return host_caps.find(f"guest/arch[@name='{ARCHITECTURE}']/domain[@type='{kind}']") is not None
+
+
+def read_domain_capabilities(host: Hypervisor, host_caps: ET.Element) -> ET.Element:
+    """Return libvirt's capabilities for the host's guests. Raises ConfigError if it lacks their `virt_type`."""
+    if not has_virt_type(host_caps, kind := host.settings.virt_type):
         raise ConfigError(
             f"libvirt cannot run {ARCHITECTURE} guests with [libvirt] virt_type = {kind}. Install qemu-system-x86; "
             "on a host without KVM, set virt_type = qemu."
         )
-    domain_caps = ET.fromstring(connection.getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
+    return ET.fromstring(host.connection.get().getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
+
+
+@lru_cache(maxsize=1024)
+def _inspect_machine(host: Hypervisor) -> _Machine:
+    connection = host.connection.get()
+    host_caps = ET.fromstring(connection.getCapabilities())
+    domain_caps = read_domain_capabilities(host, host_caps)
     cpu_compatibility.check_options(host, host_caps, domain_caps)
     _check_migration_options(host, connection.getVersion())
     _model, total_mb, vcpus, *_ = connection.getInfo()

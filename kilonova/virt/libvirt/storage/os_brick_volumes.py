@@ -26,12 +26,17 @@ _NVME: Final = ("nvme", "nvmeof")
 _FOUND_BY_ADDRESS: Final = ("iscsi", "iser", "fibre_channel", *_NVME)
 
 
+def is_installed() -> bool:
+    """Return whether os-brick is installed, without importing it."""
+    return importlib.util.find_spec("os_brick") is not None
+
+
 def get_connector_properties(host: Hypervisor, address: str | None) -> dict[str, Any]:
     """Return os-brick's connector properties, such as the host's iSCSI, Fibre Channel and NVMe names.
 
     Empty if os-brick is not installed or libvirt runs without root.
     """
-    if host.tap_owner is not None or importlib.util.find_spec("os_brick") is None:
+    if host.tap_owner is not None or not is_installed():
         return {}
     with _use_os_brick(host) as library:
         multipath = host.settings.volume_use_multipath, host.settings.volume_enforce_multipath

@@ -20,7 +20,7 @@ from kilonova.virt.libvirt.storage.ceph import cluster
 LOG = logging.getLogger(__name__)
 
 _INTERVAL_S: Final = 60
-_ADVICE: Final = (
+ADVICE: Final = (
     "Check images_rbd_pool, images_rbd_ceph_conf, rbd_user, and that this user may read the keyring of rbd_user."
 )
 
@@ -42,8 +42,8 @@ def watch(host: Hypervisor, closed: threading.Event) -> None:
         _refresh(host)
     except OSError as error:
         if not _get_path(host).exists():
-            raise ConfigError(f"[libvirt] images_type = rbd does not work: {error}. {_ADVICE}") from error
-        LOG.warning("Host %s starts, but cannot create or start guests in Ceph: %s. %s", host.name, error, _ADVICE)
+            raise ConfigError(f"[libvirt] images_type = rbd does not work: {error}. {ADVICE}") from error
+        LOG.warning("Host %s starts, but cannot create or start guests in Ceph: %s. %s", host.name, error, ADVICE)
 
     def loop() -> None:
         while not closed.wait(_INTERVAL_S):

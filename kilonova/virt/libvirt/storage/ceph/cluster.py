@@ -143,6 +143,14 @@ def get_pool_url(host: Hypervisor) -> str:
         return pool.url
 
 
+def create_client(host: Hypervisor) -> Any:
+    """Return a `rados.Rados` for `rbd_user` that is not connected yet. Raises ImportError and the binding's errors."""
+    settings = host.settings
+    timeouts = dict.fromkeys(("rados_mon_op_timeout", "rados_osd_op_timeout"), str(_OPERATION_TIMEOUT_S))
+    timeouts["client_mount_timeout"] = str(settings.rbd_connect_timeout)
+    return rados.Rados(settings.rbd_user, conffile=settings.images_rbd_ceph_conf, conf=timeouts)
+
+
 @contextmanager
 def open_pool(host: Hypervisor, url: str | None = None) -> Iterator[Pool]:
     """Connect to the host's cluster, and open a pool: by default, that for new guests.
@@ -155,12 +163,10 @@ def open_pool(host: Hypervisor, url: str | None = None) -> Iterator[Pool]:
         errors = rados.Error, rbd.Error
     except ImportError as error:
         raise CephFailed("the host lacks Ceph's Python bindings, python3-rados and python3-rbd") from error
-    timeouts = dict.fromkeys(("rados_mon_op_timeout", "rados_osd_op_timeout"), str(_OPERATION_TIMEOUT_S))
-    timeouts["client_mount_timeout"] = str(settings.rbd_connect_timeout)
     action = "read Ceph's configuration"
     try:
         with ExitStack() as stack:
-            client = rados.Rados(settings.rbd_user, conffile=settings.images_rbd_ceph_conf, conf=timeouts)
+            client = create_client(host)
             stack.callback(client.shutdown)
             action = "log in to Ceph with its keyring"
             client.connect()
