@@ -178,11 +178,15 @@ class RestClient:
         """Return a client that uses the user's own token, or this client if the context has none (as in RPC calls)."""
         if ctx is None or not ctx.auth_token:
             return self
+        return self.as_caller(FixedToken(ctx.auth_token))
+
+    def as_caller(self, tokens: TokenSource) -> Self:
+        """Return a client that sends the tokens of another caller, with the same service token."""
         return type(self)(
             self.service,
             self._endpoint,
             self._transport,
-            FixedToken(ctx.auth_token),
+            tokens,
             microversion=self._microversion,
             service_tokens=self._service_tokens,
         )

@@ -3,11 +3,12 @@
 import os
 import uuid
 from contextlib import contextmanager
+from xml.etree import ElementTree
 
 import pytest
 
-from tests.openstack.access import ETC, User, account, control, wait_long
-from tests.support.doctor import assert_named, doctor, faults
+from tests.openstack.access import ETC, HOSTS, User, account, control, virsh, wait_long
+from tests.support.doctor import assert_named, doctor, faults, parse_report
 
 CONTROLLER = [ETC / "kilonova.conf"]
 LOGIN = "login [keystone_authtoken]"
@@ -38,8 +39,77 @@ def test_the_cloud_is_healthy_and_the_trial_server_is_removed(admin, tmp_path):
     assert os.environ["OS_PASSWORD"] not in str(checks)
 
 
-def test_a_compute_host_is_healthy(tmp_path):
-    assert faults(doctor(tmp_path, [ETC / "agent1.conf"])) == {}
+def doctor_on_host(changes=""):
+    """Return the checks of host1 by name, with more options in its agent's configuration."""
+    (changed := ETC / "doctor.conf").write_text(changes)  # the hosts do not see the controller's temporary files
+    files = (f"--config-file={file}" for file in (ETC / "agent1.conf", changed))
+    printed = control("on", "host1", "sh", "-c", 'kilonova doctor --format=json "$@"; echo $?', "sh", *files)
+    text, _, code = printed.rpartition("\n")
+    return parse_report(text, int(code))
+
+
+def test_a_compute_host_is_healthy():
+    checks = doctor_on_host()
+    assert faults(checks) == {}, checks
+    assert {"libvirt", "kvm", "cpu models", "O_DIRECT", "access of qemu", "initiator"} <= set(checks)
+
+
+@pytest.mark.parametrize(
+    ("changes", "check", "setting"),
+    [
+        ("connection_uri = qemu+unix:///system?socket=/run/none", "libvirt", "connection_uri"),
+        ("virt_type = kvm", "kvm", "virt_type"),
+        ("cpu_mode = custom\ncpu_models = Future", "cpu models", "cpu_models"),
+    ],
+)
+def test_a_wrong_setting_of_a_host_is_named(changes, check, setting):
+    assert_named(doctor_on_host(f"[libvirt]\n{changes}"), check, "failure", setting)
+
+
+def test_the_secret_the_user_and_the_pool_of_ceph_are_checked():
+    secret = ElementTree.parse(ETC / "host1-secret.xml").findtext("uuid")
+    options = f"[libvirt]\nrbd_user = cinder\nrbd_secret_uuid = {secret}\nimages_type = rbd\nimages_rbd_pool = one\n"
+    checks = doctor_on_host(options)
+    assert (faults(checks), "the libvirt secret" in checks["ceph cluster"]["details"]) == ({}, True), checks
+    assert_named(doctor_on_host(options + "rbd_user = nobody"), "ceph cluster", "failure", "rbd_user")
+    assert_named(doctor_on_host(options + "images_rbd_pool = none"), "ceph pool", "failure", "images_rbd_pool")
+
+
+@pytest.mark.parametrize("private", ["yes", "no"])
+def test_a_secret_of_ceph_that_is_missing_or_has_no_value_is_named(private):
+    secret, file = uuid.uuid4(), ETC / "doctor-secret.xml"
+    options = f"[libvirt]\nrbd_secret_uuid = {secret}"
+    assert_named(doctor_on_host(options), "ceph secret", "failure", "secret-define")
+    usage = "<usage type='ceph'><name>doctor</name></usage>"
+    file.write_text(f"<secret private='{private}'><uuid>{secret}</uuid>{usage}</secret>")
+    virsh("host1", "secret-define", file)
+    try:
+        assert_named(doctor_on_host(options), "ceph secret", "failure", "secret-set-value")
+        virsh("host1", "secret-set-value", str(secret), "--file", file, "--plain")
+        assert faults(doctor_on_host(options)) == {}
+    finally:
+        virsh("host1", "secret-undefine", str(secret))
+
+
+def test_barbican_is_checked_if_the_catalog_has_it_or_signatures_need_it(admin):
+    required = "[glance]\nverify_glance_signatures = true\n"
+    if admin.identity.get("/services?type=key-manager")["services"]:
+        assert doctor_on_host(required)["barbican"]["result"] == "success"
+    else:
+        assert "barbican" not in doctor_on_host()
+    for wrong in ("barbican_region_name = none", "barbican_endpoint = http://controller:1"):
+        assert_named(doctor_on_host(f"{required}[barbican]\n{wrong}"), "barbican", "failure", wrong.split()[0])
+
+
+def test_a_server_migrates_with_its_volume_from_and_to_each_host(admin, tmp_path):
+    before = [virsh(host, "list", "--all", "--uuid") for host in HOSTS]
+    checks = doctor(tmp_path, CONTROLLER, "", "--hosts", ",".join(HOSTS))
+    assert faults(checks) == {}, checks
+    for host, other in (HOSTS, HOSTS[::-1]):
+        assert checks[f"{host}: live migration"]["details"] == f"from {host} to {other}, with a volume"
+        assert checks[f"{host}: cold migration"]["details"] == f"from {other} to {host}, with a volume"
+    assert leftovers(admin) == []
+    assert [virsh(host, "list", "--all", "--uuid") for host in HOSTS] == before
 
 
 def test_what_was_created_is_removed_after_a_failure(admin, tmp_path):

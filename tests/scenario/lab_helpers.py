@@ -6,7 +6,7 @@ import os
 import socket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -31,12 +31,15 @@ class _ToCloud(SocketTransport):
 
 
 @contextmanager
-def start_listening_cloud(directory: Path, config: str = "") -> Iterator[RunningCloud]:
-    """Run a two-host cloud on a real socket, with a state directory through which commands can find it."""
+def start_listening_cloud(directory: Path, config: str = "", **changes: Any) -> Iterator[RunningCloud]:
+    """Run a two-host cloud on a real socket, with a state directory through which commands can find it.
+
+    changes: other values for its AllInOneSettings.
+    """
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     with state_dir.acquire(directory) as held:
-        cloud = all_in_one(settings(directory, port=port, config=config))
+        cloud = all_in_one(replace(settings(directory, port=port, config=config), **changes))
         try:
             cloud.start()
             write_client_files(directory, cloud.base_url, SECRETS)

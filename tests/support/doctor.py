@@ -14,7 +14,12 @@ def doctor(folder, files, changes="", *options):
     words = [f"--config-file={file}" for file in (*files, changed)]
     with redirect_stdout(io.StringIO()) as output:
         code = main(["doctor", "--format=json", *words, *options])
-    report = json.loads(output.getvalue())
+    return parse_report(output.getvalue(), code)
+
+
+def parse_report(text, code):
+    """Return the checks of the JSON output by name. The exit code must fit the result."""
+    report = json.loads(text)
     results = ["success", "warning", "failure"]
     assert code == results.index(report["result"]) == max(results.index(one["result"]) for one in report["checks"])
     assert all(bool(one["fix"]) == (one["result"] != "success") for one in report["checks"])

@@ -14,13 +14,13 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import config_options
+from kilonova.cmd.support import config_options, table_output
 from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
     from kilonova.operate.doctor.report import Finding, Report
 
-_BOOT_OPTIONS = ("image", "flavor", "network", "boot_timeout")
+_BOOT_OPTIONS = ("image", "flavor", "network", "volume_type", "boot_timeout")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -41,11 +41,26 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("-f", "--format", choices=("text", "json"), default="text", help="output format (default: text)")
     add("--timeout", default=20.0, help="timeout of each check in seconds (default 20)", **seconds)
     add("--boot", action="store_true", help="also create and remove a server with a port and a volume")
+    add(
+        "--hosts",
+        type=_parse_hosts,
+        action="extend",
+        metavar="HOST[,HOST...]",
+        help="on each of the hosts, boot a test server, attach a volume, and migrate it live and cold; implies --boot",
+    )
     add("--image", metavar="NAME", help="image of the --boot test server (default: the smallest public image)")
     add("--flavor", metavar="NAME", help="flavor of the --boot test server (default: the smallest that the image fits)")
     add("--network", metavar="NAME", help="network of the --boot test server (default: a temporary network)")
-    add("--boot-timeout", help="seconds to wait for each resource that --boot creates (default 600)", **seconds)
+    add("--volume-type", metavar="NAME", help="type of the --boot test volume (default: Cinder's default type)")
+    add("--boot-timeout", help="seconds to wait for each resource or migration of --boot (default 600)", **seconds)
     parser.set_defaults(usage_error=parser.error)
+
+
+def _parse_hosts(text: str) -> list[str]:
+    hosts = [name.strip() for name in text.split(",")]
+    if not all(hosts):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a list of host names with commas between them")
+    return hosts
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -53,8 +68,9 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.operate.doctor.report import Finding, Report, format_error
     from kilonova.operate.placement.status import Result
 
+    arguments.boot = arguments.boot or bool(arguments.hosts)
     if not arguments.boot and (given := [name for name in _BOOT_OPTIONS if getattr(arguments, name) is not None]):
-        arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot")
+        arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot or --hosts")
     report = Report(arguments.timeout, _print_finding if arguments.format == "text" else lambda _: None)
     logging.disable()  # log lines would only repeat the findings
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a trial server is removed
@@ -73,6 +89,9 @@ def run(arguments: argparse.Namespace) -> int:
     else:
         counts = Counter(finding.result for finding in report.findings)
         print(f"Checks: {len(report.findings)}, warnings: {counts[Result.WARNING]}, failures: {counts[Result.FAILURE]}")
+        if report.table:
+            steps = next(iter(report.table.values()))
+            table_output.show(("host", *steps), ((host, *row.values()) for host, row in report.table.items()))
     return int(report.result)
 
 
@@ -92,10 +111,9 @@ def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
         return
     has_placement = arguments.placement_config_file or placement.placement_database.connection
     seconds = 600.0 if arguments.boot_timeout is None else arguments.boot_timeout
-    boot_options = (
-        BootOptions(arguments.image, arguments.flavor, arguments.network, seconds) if arguments.boot else None
-    )
-    run_checks(report, conf, placement if has_placement else None, boot_options)
+    hosts = tuple(arguments.hosts or ())
+    boot = BootOptions(arguments.image, arguments.flavor, arguments.network, seconds, arguments.volume_type, hosts)
+    run_checks(report, conf, placement if has_placement else None, boot if arguments.boot else None)
 
 
 def _print_finding(finding: Finding) -> None:

@@ -6,10 +6,23 @@ from contextlib import ExitStack
 from typing import Any
 
 from kilonova.clients.rest import RestClient
-from kilonova.core.context import Context
-from kilonova.operate.doctor import boot_test, brokers, cells, databases, endpoints, fencing, network, options, users
+from kilonova.operate.doctor import (
+    barbican,
+    boot_test,
+    boot_test_hosts,
+    brokers,
+    cells,
+    databases,
+    endpoints,
+    fencing,
+    network,
+    options,
+    users,
+)
+from kilonova.operate.doctor.host import libvirt_checks
 from kilonova.operate.doctor.report import Finding, Report
 from kilonova.operate.placement.status import Result
+from kilonova.wiring.drivers import LIBVIRT
 from kilonova.wiring.service_users import ServiceUsers
 
 _USED_BY_AGENTS = ("placement", "glance")
@@ -39,12 +52,17 @@ def run_checks(report: Report, conf: Any, placement: Any, boot: boot_test.BootOp
             network.check(report, conf, clients["neutron"], region.hosts)
         if region and region.api:
             fencing.check(report, conf, region.api, region)
+        if not controller and conf.compute_driver == LIBVIRT:
+            barbican.check(report, conf, service_users, logged_in)
+            libvirt_checks.check(report, conf)
         if boot is None:
             return
         if region is None:
             report.add(Finding("boot", Result.FAILURE, "This needs the databases.", "--config-file of a controller"))
         elif report.result == Result.FAILURE:
             report.add(Finding("boot", Result.FAILURE, "It was not tried.", "Correct the other failures first"))
+        elif boot.hosts:
+            boot_test_hosts.check(report, conf, _use_same_user(service_users, clients), region, boot)
         else:
             boot_test.check(report, conf, _use_same_user(service_users, clients), region.databases, boot)
 
@@ -56,9 +74,8 @@ def _is_agent_config(conf: Any) -> bool:
 
 
 def _use_same_user(service_users: ServiceUsers, clients: dict[str, RestClient]) -> dict[str, RestClient]:
-    """Return copies of the clients that all use the Neutron user's token.
+    """Return copies of the clients that all use the Neutron user's tokens, which are renewed in a long test.
 
     The test server, its port and its volume must belong to one project, but the option groups may have different users.
     """
-    token = service_users.get_tokens("neutron").headers()["X-Auth-Token"]
-    return {name: rest.as_user(Context(auth_token=token, overwrite=False)) for name, rest in clients.items()}
+    return {name: rest.as_caller(service_users.get_tokens("neutron")) for name, rest in clients.items()}

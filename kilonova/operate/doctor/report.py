@@ -44,11 +44,13 @@ class Report:
 
     seconds: the timeout of each check.
     on_finding: called with each finding as soon as it is recorded.
+    table: for each host of `--hosts`, the outcome of each step in a few words.
     """
 
     seconds: float
     on_finding: Callable[[Finding], None]
     findings: list[Finding] = field(default_factory=list)
+    table: dict[str, dict[str, str]] = field(default_factory=dict)
 
     @property
     def result(self) -> Result:
@@ -61,18 +63,20 @@ class Report:
         self.on_finding(finding)
         return finding.result != Result.FAILURE
 
-    def check(self, name: str, fix: str, probe: Callable[[], str]) -> bool:
+    def check(self, name: str, fix: str, probe: Callable[[], str], *, optional: bool = False) -> bool:
         """Run a check with a timeout and record its finding. Return False if it failed.
 
         probe: returns a description on success, or raises. It runs in a thread that is abandoned after the timeout,
         because some libraries block forever.
+        optional: record nothing if the description is empty, because the check does not apply.
         """
         done: queue.SimpleQueue[Finding] = queue.SimpleQueue()
         threads.start("doctor", lambda: done.put(run_check(name, fix, probe)))
         try:
-            return self.add(done.get(timeout=self.seconds))
+            finding = done.get(timeout=self.seconds)
         except queue.Empty:
-            return self.add(Finding(name, Result.FAILURE, f"No answer within {self.seconds:g} seconds.", fix))
+            finding = Finding(name, Result.FAILURE, f"No answer within {self.seconds:g} seconds.", fix)
+        return (optional and not finding.details) or self.add(finding)
 
 
 def run_check(name: str, fix: str, probe: Callable[[], str]) -> Finding:

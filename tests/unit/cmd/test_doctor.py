@@ -97,7 +97,7 @@ def test_no_server_is_created_after_a_failure(state, tmp_path):
 
 
 def test_a_compute_host_needs_no_database_and_no_key(tmp_path):
-    checks = doctor(tmp_path, [], "[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver")
+    checks = doctor(tmp_path, [], "[DEFAULT]\ncompute_driver = simulated")
     assert list(checks) == ["configuration", "broker", "login [keystone_authtoken]"]
 
 
@@ -108,10 +108,24 @@ def test_the_text_has_a_line_for_the_fix(tmp_path, capsys):
     assert (fix.split()[0], summary) == ("Fix:", "Checks: 1, warnings: 0, failures: 1")
 
 
-def test_an_option_of_boot_is_refused_without_it(capsys):
+@pytest.mark.parametrize(
+    ("option", "error"),
+    [
+        ("--image=tiny", "--image needs --boot"),
+        ("--volume-type=fast", "--volume-type needs --boot"),
+        ("--hosts=", "not a list of host names"),
+        ("--hosts=one,,two", "not a list of host names"),
+    ],
+)
+def test_an_option_without_effect_is_refused(capsys, option, error):
     with pytest.raises(SystemExit):
-        main(["doctor", "--image", "tiny"])
-    assert "--image needs --boot" in capsys.readouterr().err
+        main(["doctor", option])
+    assert error in capsys.readouterr().err
+
+
+def test_hosts_are_not_tested_from_a_compute_host(tmp_path):
+    checks = doctor(tmp_path, [], "[DEFAULT]\ncompute_driver = simulated", "--hosts=one")
+    assert_named(checks, "boot", "failure", "--config-file of a controller")
 
 
 def test_a_check_that_hangs_fails():

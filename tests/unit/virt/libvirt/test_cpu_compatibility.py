@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
 from unittest.mock import Mock
 from xml.etree import ElementTree as ET
 
@@ -17,30 +16,8 @@ from kilonova.virt.libvirt.host import cpu_compatibility, resources
 from kilonova.virt.libvirt.migration import live
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.live_migration import CannotMigrate
+from tests.unit.virt.libvirt.fake_cpus import LibvirtError, create_libvirt, expand, features
 from tests.unit.virt.libvirt.sample_domains import HOST, guest
-
-MODELS = {"qemu64": {"sse2", "svm"}, "Old": {"sse2"}, "Watchful": {"sse2", "monitor"}, "New": {"sse2", "avx2"}}
-FLAGS = {"aes", "invtsc", "topoext"}.union(*MODELS.values())
-
-
-class LibvirtError(Exception):
-    def get_error_code(self):
-        return 0
-
-    get_error_domain = get_error_code
-
-
-def features(flags):
-    return "".join(f"<feature policy='require' name='{flag}'/>" for flag in flags)
-
-
-def expand(xml):
-    cpu = ET.fromstring(xml)
-    policies = dict.fromkeys(MODELS[cpu.findtext("model")])
-    policies |= {feature.get("name"): feature.get("policy") for feature in cpu.iterfind("feature")}
-    if unknown := set(policies) - FLAGS:
-        raise LibvirtError(f"unknown features {unknown}")
-    return {flag for flag, policy in policies.items() if policy != "disable"}
 
 
 @pytest.fixture(autouse=True)
@@ -50,28 +27,7 @@ def binding(monkeypatch):
 
 
 def create_host(*offered, **options):
-    """A host whose KVM offers the model Old and these flags. Its physical CPU also has monitor and topoext."""
-
-    def compare(_emulator, _arch, _machine, _kind, cpu, _flags):
-        if missing := expand(cpu) - {"sse2", *offered}:
-            raise LibvirtError(f"the host CPU lacks {missing}")
-
-    libvirt = SimpleNamespace(
-        getCapabilities=lambda: (
-            f"<capabilities><host><cpu><model>Watchful</model>{features(['topoext', *offered])}</cpu></host>"
-            "<guest><arch name='x86_64'><domain type='kvm'/><domain type='qemu'/></arch></guest></capabilities>"
-        ),
-        getDomainCapabilities=lambda *_: (
-            f"<domainCapabilities><cpu><mode name='host-model'><model>Old</model>{features(offered)}</mode>"
-            "<mode name='custom'><model usable='yes'>qemu64</model><model usable='no'>New</model></mode>"
-            "</cpu></domainCapabilities>"
-        ),
-        getCPUModelNames=lambda _arch: list(MODELS),
-        baselineCPU=lambda cpus, _flags: f"<cpu>{features(expand(cpus[0]))}</cpu>",
-        compareHypervisorCPU=compare,
-        getInfo=lambda: ("x86_64", 1024, 2),
-        getVersion=lambda: 9_000_000,
-    )
+    libvirt = create_libvirt(*offered)
     return replace(HOST, connection=Mock(get=lambda: libvirt), settings=LibvirtSettings(**options))
 
 
