@@ -36,7 +36,7 @@ NO_OPTIONAL_SERVICES := $(addprefix --ignore=,$(SHARE_TESTS) $(ACCELERATOR_TESTS
 ONE_CORE_PARTS := guests chaos-fixed browser first-minute
 FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow mysqlclient browser-full proofs random-seeds coverage simulate host-failures chaos chaos-services attacks growth \
 	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
-	$(TAKEOVER_PARTS) $(OPENSTACK_PARTS)
+	$(TAKEOVER_PARTS) $(OPENSTACK_PARTS) test-kvm
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 # oslo.service imports yappi only together with eventlet, and yappi has no wheel for Python 3.15.
 TEST_PACKAGES := --group build --group test --extra postgresql --extra mysql --extra pytest --extra rabbitmq --extra tracing --no-emit-package yappi
@@ -71,6 +71,10 @@ test-openstack: $(VENV)/.dev  ## Test beside real OpenStack services; as root on
 
 test-takeover: $(VENV)/.dev  ## Take clouds over from a real Nova, and give them back; as root on Debian 12 (some with PARTS=takeover-hosts)
 	@.ci/with-services $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(TAKEOVER_PARTS))
+
+test-kvm: $(VENV)/.volumes $(CLIENT)/.done  ## Test on two emulated hosts with KVM, AppArmor and iSCSI; as root on Debian 12 (some with ARGS="-k moves")
+	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_VARIANT=kvm KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/kilonova-openstack}-kvm \
+		KILONOVA_TEST_PATIENCE=$${KILONOVA_TEST_PATIENCE:-900} $(CLOUD) run +barbican $(PYTEST) -n 2 --tier full tests/kvm $(ARGS)
 
 test-differential: $(VENV)/.dev  ## Record a real Nova and compare Kilonova with it; as root on Debian 12 (some with ARGS=flavors)
 	KILONOVA_TEST_COMPUTE=nova $(CLOUD) run $(VENV)/bin/python -m tests.differential.record $(ARGS)

@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v4
       - id: list
         run: |
-          make list-parts | jq -Rr 'split(" ") | map(select(startswith("openstack-"))) as $openstack
+          make list-parts | jq -Rr 'split(" ") | map(select(test("^openstack-|-kvm$"))) as $openstack
             | "names=\(. - $openstack)", "openstack=\($openstack)"' >>"$GITHUB_OUTPUT"
   part:
     needs: parts
@@ -64,5 +64,5 @@ jobs:
         with:
           name: logs-${{ matrix.name }}
           path: |
-            /tmp/kilonova-openstack/log
+            /tmp/kilonova-openstack*/log
             build/openstack

@@ -2,7 +2,9 @@
 
 import uuid
 
-from tests.openstack.access import wait_long
+from kilonova.tiny_image.build import PROPERTIES
+from tests.kvm.hosts import Host
+from tests.openstack.access import ETC, wait_long
 from tests.openstack.project import BOOT_ID, Server
 
 _READ = """echo 1 >/proc/sys/vm/drop_caches
@@ -86,6 +88,20 @@ class Guest(Server):
     def delete(self):
         super().delete()
         self.project.guests.remove(self)
+
+
+def root_volume(project, kind):
+    """Return the fields of a server that boots from a volume of a type."""
+    if kind == "nfs":
+        volume = project.new_volume(volume_type=kind, imageRef=project.tiny)
+    else:  # Cinder cannot reach the storage server's devices
+        volume, storage = project.new_volume(volume_type=kind), Host("storage")
+        storage.copy(ETC.parent / "tiny.qcow2", "/tmp/tiny")
+        storage.run(f"qemu-img convert -n -Oraw /tmp/tiny /dev/{kind}/volume-{volume}")
+        for action in ({"os-set_bootable": {"bootable": True}}, {"os-set_image_metadata": {"metadata": PROPERTIES}}):
+            project.member.volume.post(f"/volumes/{volume}/action", action)
+    disk = {"uuid": volume, "source_type": "volume", "destination_type": "volume", "boot_index": 0}
+    return {"imageRef": "", "block_device_mapping_v2": [disk]}
 
 
 def assert_markers(project):

@@ -28,6 +28,10 @@ class Host:
         """Return what a shell script prints. It runs as root, and all its commands must succeed."""
         return output(*self.ssh, f"set -e; {script}")
 
+    def copy(self, source, path):
+        with source.open("rb") as file:
+            subprocess.run([*self.ssh, f"cat >{path}"], stdin=file, check=True)
+
     def append(self, path, text):
         self.run(f"echo {shlex.quote(text)} >>{path}")
 

@@ -98,7 +98,12 @@ class Project:
         return self.member.volume.get(f"/volumes/{volume_id}")["volume"]
 
     def await_volume(self, volume_id, **fields):
-        wait_long(lambda: fields.items() <= self.volume(volume_id).items(), explain=lambda: self.volume(volume_id))
+        def reached():
+            shown = self.volume(volume_id)
+            assert shown["status"] != "error" or fields.get("status") == "error", shown
+            return fields.items() <= shown.items()
+
+        wait_long(reached, explain=lambda: self.volume(volume_id))
 
     def new_volume(self, **fields):
         made = self.member.volume.create("volume", size=1, **fields)["id"]

@@ -1,7 +1,6 @@
 """`kilonova up --guests qemu` as an ordinary user of a machine that has KVM."""
 
 import shlex
-import subprocess
 
 import pytest
 
@@ -17,8 +16,7 @@ cat /marker; head -1 /dev/vdb"""
 def laptop(host):
     """A function that runs a command as the user. The cloud's port is forwarded to the controller."""
     host.run("useradd --create-home --shell /bin/bash --groups kvm developer")
-    with (ETC.parent / "tiny.qcow2").open("rb") as image:
-        subprocess.run([*host.ssh, "cat >~developer/tiny.qcow2"], stdin=image, check=True)
+    host.copy(ETC.parent / "tiny.qcow2", "~developer/tiny.qcow2")
     output(*host.ssh, "-Oforward", FORWARD)
     yield lambda command: host.run(f"runuser --login developer --command {shlex.quote(command)} </dev/null")
     output(*host.ssh, "-Ocancel", FORWARD)

@@ -45,7 +45,7 @@ def test_a_guest_whose_nfs_volume_has_a_snapshot_is_rescued(guest):
     assert get_status() == "available"
     guest.act("rescue", {}, then="RESCUE")
     guest.booted("RESCUE")
-    assert guest.run("test ! -e /marker && mount -r /dev/vdb1 /mnt && cat /mnt/marker") == guest.markers["root"]
+    assert guest.run("test ! -e /marker && mount -r /dev/vdb2 /mnt && cat /mnt/marker") == guest.markers["root"]
     guest.act("unrescue")
     guest.booted()
 

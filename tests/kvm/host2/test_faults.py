@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.kvm.guests import Guest
+from tests.kvm.guests import Guest, root_volume
 from tests.kvm.hosts import INSTANCES
 from tests.openstack.access import control, wait_long
 
@@ -15,8 +15,11 @@ SERVICE_DOWN_TIME = 60
 
 @pytest.fixture(scope="module")
 def guests(project, host):
-    volumes = (["iscsi", "nvme"], ["iscsi"], ["iscsi", "nvme", "nfs"])
-    return [Guest.start(project, host, kinds) for kinds in volumes]
+    return [
+        Guest.start(project, host, ["iscsi", "nvme"], **root_volume(project, "iscsi")),
+        Guest.start(project, host, ["iscsi"]),
+        Guest.start(project, host, ["iscsi", "nvme", "nfs"]),
+    ]
 
 
 def list_devices(host, guest):

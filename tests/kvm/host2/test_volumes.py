@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.kvm.guests import Guest
+from tests.kvm.guests import Guest, root_volume
 from tests.openstack.access import control, output, wait_long
 from tests.openstack.barbican import volume_type
 
@@ -17,7 +17,7 @@ def guest(project, host):
 @pytest.fixture(scope="module")
 def neighbour(project, host):
     """A guest that boots from an NFS volume, and must keep its volumes whatever happens to those of the other."""
-    return Guest.start(project, host, ["nvme"], **project.root_volume())
+    return Guest.start(project, host, ["nvme"], **root_volume(project, "nfs"))
 
 
 @pytest.fixture(scope="module")

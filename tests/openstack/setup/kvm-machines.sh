@@ -74,6 +74,7 @@ boot_host2() { boot host2 2 '' -cpu "$CPU,-adx,-rdseed" -m 4G; }
 
 make_volume_groups() {
     on storage sh -ec '
+        echo "devices { issue_discards = 1 }" >/etc/lvm/lvmlocal.conf # so that a new volume is blank
         for name in iscsi nvme; do
             truncate -s 16G /srv/$name
             vgcreate $name "$(losetup --find --show /srv/$name)"
