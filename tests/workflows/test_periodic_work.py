@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 from typing import Any
+from unittest.mock import DEFAULT, Mock
+
+import pytest
 
 from kilonova.bus.calls import Reconcile, ReconcileResult, reconcile
 from kilonova.compute.servers import lock_and_reset
@@ -14,6 +17,7 @@ from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, servers
+from kilonova.virt.driver import GuestUnharmed
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers, guests
 from tests.workflows.scenarios import boot, booted, remove, request_action, rescue, soft_delete
@@ -118,6 +122,25 @@ def test_guests_that_ran_before_their_host_was_off_are_started_if_that_is_wanted
     cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
     twice(cloud, loop(cloud), "guests")
     assert here(cloud, uuid).vm_state == states.STOPPED
+
+
+@pytest.mark.parametrize(
+    ("refusals", "vm_state", "power_state"),
+    [(2, states.ACTIVE, states.RUNNING), (3, states.STOPPED, states.SHUTDOWN)],
+)
+def test_a_server_is_stopped_if_its_host_keeps_refusing_to_start_it_again(
+    cloud, monkeypatch, refusals, vm_state, power_state
+):
+    (uuid,) = booted(cloud)
+    cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
+    rounds = loop(cloud, resume_guests_state_on_host_boot=True)
+    outcomes = [GuestUnharmed(reason="its key cannot be read")] * refusals + [DEFAULT]
+    monkeypatch.setattr(cloud.driver, "remove", Mock(wraps=cloud.driver.remove, side_effect=outcomes))
+    for _ in range(8):
+        twice(cloud, rounds, "guests")
+    server = here(cloud, uuid)
+    assert (server.vm_state, server.power_state, power_of(cloud, uuid)) == (vm_state, power_state, power_state)
+    assert_stable(cloud)
 
 
 def test_guests_of_deleted_servers_are_removed_or_switched_off_or_left_alone(cloud: Cloud) -> None:

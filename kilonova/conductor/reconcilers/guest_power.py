@@ -23,12 +23,13 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import host_recoveries, reconciliation, servers
+from kilonova.db.queries import actions, host_recoveries, reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
 _STAY_OFF: Final = (states.STOPPED, states.SOFT_DELETED)
 """The vm_states in which the user has requested that the guest be off."""
+_RESUME_ATTEMPTS: Final = 3
 
 StopGuest = Callable[[Guest], bool]
 
@@ -77,7 +78,7 @@ def _find_state_change(api: ApiContext, cell: Cell, server: IdleServerRow, power
         yield Finding(key, text, partial(_store_state, cell, server, {"power_state": power_state}), routine=True)
     elif server.vm_state == states.ACTIVE and power_state in _OFF and _is_resumed(api, cell, server):
         text = f"Server {server.uuid} ran before its host {server.host} was off; it is started again"
-        yield Finding(key, text, partial(_start, api, cell, server), routine=True)
+        yield Finding(f"resume {server.uuid}", text, partial(_start, api, cell, server), routine=True)
     else:
         values = {"vm_state": VM_STATES[power_state], "power_state": power_state}
         text = f"Server {server.uuid} is {values['vm_state']}, for its guest is"
@@ -85,8 +86,12 @@ def _find_state_change(api: ApiContext, cell: Cell, server: IdleServerRow, power
 
 
 def _is_resumed(api: ApiContext, cell: Cell, server: IdleServerRow) -> bool:
+    """Return whether a guest is started again. If its host keeps refusing, its server must not stay ACTIVE for ever."""
     current = servers.get(cell.database, server.uuid)
-    return current is not None and protection.is_resumed(api, current)
+    if current is None or not protection.is_resumed(api, current):
+        return False
+    latest = actions.list_for_server(cell.database, server.uuid)[:_RESUME_ATTEMPTS]
+    return sum(row.action == "reboot" and row.message is not None for row in latest) < _RESUME_ATTEMPTS
 
 
 def _store_state(cell: Cell, server: IdleServerRow, values: dict[str, object]) -> bool:
