@@ -10,7 +10,9 @@ from tests.openstack.leftovers import UUID, differences
 _INVENTORY = rf"""shopt -s nullglob
 for name in /sys/class/iscsi_session/*/targetname; do echo "session $(<$name)"; done
 for disk in /sys/block/sd*; do echo "$disk $(cat $disk/device/../../iscsi_session/*/targetname)"; done
-for map in /sys/block/dm-*; do echo $map $(cat /dev/null $map/slaves/*/device/../../iscsi_session/*/targetname); done
+for map in /sys/block/dm-*; do # a map of paths, or of a partition of such a map
+    echo $map $(cat /dev/null $map/slaves/*{{,/slaves/*}}/device/../../iscsi_session/*/targetname)
+done
 for name in /sys/class/nvme/*/subsysnqn; do echo "controller $(<$name)"; done
 printf '%s\n' /etc/iscsi/nodes/* /dev/disk/kilonova/* {INSTANCES}/_connections/*/*.json /var/lib/libvirt/swtpm/*
 printf '%s\n' /sys/bus/pci/drivers/vfio-pci/0* /var/lib/libvirt/qemu/nvram/*
