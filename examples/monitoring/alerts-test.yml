@@ -107,7 +107,7 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: critical, cell: cell1}
-            exp_annotations: {summary: "The hypervisor or the storage of hosts in cell1 hangs. `kilonova status` lists them."}
+            exp_annotations: {summary: "The hypervisor or the storage of hosts in cell1 hangs or is full. `kilonova status` lists them."}
   - interval: 1m
     input_series:
       - {series: 'kilonova_services{cell="cell1", binary="nova-scheduler", state="down"}', values: 0 1x9}

@@ -62,7 +62,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The hypervisor or the storage of hosts in {{ $labels.cell }} hangs. `kilonova status` lists them."
+          summary: "The hypervisor or the storage of hosts in {{ $labels.cell }} hangs or is full. `kilonova status` lists them."
       - alert: KilonovaServicesDown
         expr: max by (cell, binary) (kilonova_services{state="down"}) > 0
         for: 5m

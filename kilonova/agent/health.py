@@ -35,6 +35,10 @@ class HostHealth:
         is_hung = began is not None and clock.monotonic() - began > TIMEOUT
         return {**dict.fromkeys(self._hosts if is_hung else (), host_faults.AGENT), **self._reported, **self._injected}
 
+    def list_silent(self, *, despite: Collection[str] = ()) -> set[str]:
+        """Return the hosts that cannot be asked about their guests. despite: further faults that do not count."""
+        return {host for host, fault in self.get_faults().items() if fault not in (host_faults.FULL, *despite)}
+
     def probe(self) -> None:
         """Ask the driver for the faults, and check that the state file responds."""
         with self.watch():

@@ -39,6 +39,7 @@ _FENCE = (
     "INSERT INTO fences (server, workflow, epoch) VALUES (?, ?, ?) "
     "ON CONFLICT (server, workflow) DO UPDATE SET epoch = excluded.epoch"
 )
+_RESERVED_BYTES = 12 << 20  # SQLite uses the first 4 MiB between its checkpoints
 _OVERRIDDEN_EPOCH = 2**31 - 1
 """The epoch that marks an overridden workflow. It is higher than any real epoch."""
 _encode = msgspec.msgpack.Encoder().encode
@@ -63,6 +64,11 @@ class AgentState:
         epoch = max(int(self.get_value("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
         self.set_value("epoch", str(epoch))
         return epoch
+
+    def reserve_space(self) -> None:
+        """Allocate room for some hundred commands, if there is any, so that they are recorded also on a full disk."""
+        with suppress(OSError, AttributeError):  # macOS has no posix_fallocate
+            self._file.reserve(_RESERVED_BYTES)
 
     def probe(self) -> None:
         """Return once the state file and its file system have responded, even with an error."""

@@ -128,7 +128,7 @@ class Reporter:
                 self._bus.call(calls.host_reports, HostReports(self._agent, self._epoch, SERVICE_VERSION, (), metrics))
 
     def _list_hung_hosts(self) -> set[str]:
-        return {host for host, fault in self._health.get_faults().items() if fault != host_faults.BLOCKED}
+        return self._health.list_silent(despite=(host_faults.BLOCKED,))
 
     def _build_batch(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
         postponed = {host for host in self._list_hung_hosts().intersection(hosts) if host in self._fingerprints}

@@ -111,6 +111,8 @@ class Agent:
         self.id, self._bus, self._driver, self._settings = agent_id, bus, driver, settings
         self._state = AgentState(state_dir, settings.sqlite_synchronous)
         self.epoch = self._state.start_epoch()
+        if not driver.quick:  # real guests can fill the disk, and must then still be deleted or moved
+            self._state.reserve_space()
         self._hosts: Sequence[str] = need(driver, Inventory).hosts()
         tracker = CopiedProviderTracker if settings.copied_providers else ResourceTracker
         self._tracker = tracker(placement, driver, self._state, settings)
@@ -297,7 +299,7 @@ class Agent:
         return Connector(dict(connector), self._settings.my_shared_fs_storage_ip)
 
     def _list_guests(self, _ctx: Context, request: ListGuests) -> Guests:
-        return list_guests(self._driver, request, self._state.get_last_workflows, self._health.get_faults())
+        return list_guests(self._driver, request, self._state.get_last_workflows, self._health.list_silent())
 
     def _remove_guests(self, _ctx: Context, request: RemoveGuests) -> None:
         for guest in self._filter_unchanged(request.guests):

@@ -10,6 +10,7 @@ BLOCKED: Final = "blocked"
 STORAGE: Final = "storage"
 STARTING: Final = "starting"
 AGENT: Final = "agent"
+FULL: Final = "full"
 
 DESCRIPTIONS: Final[Mapping[str, str]] = {
     UNREACHABLE: "The hypervisor does not answer.",
@@ -17,6 +18,7 @@ DESCRIPTIONS: Final[Mapping[str, str]] = {
     STORAGE: "The storage of the guests' disks does not answer.",
     STARTING: "The start of the agent waits for the hypervisor or its storage.",
     AGENT: "The agent waits for its driver or its state_path.",
+    FULL: "The storage of the guests' disks is full.",
 }
 """By fault. The keys are stored and transmitted, and the texts are stored as disabled reasons, so neither changes."""
 

@@ -136,6 +136,11 @@ def grow(path: Path, size: int) -> None:
             file.truncate(size)
 
 
+def is_full(status: os.statvfs_result) -> bool:
+    """Return whether a file system is full. A failed write can leave a little space, and some report no size."""
+    return bool(status.f_blocks) and status.f_bavail * status.f_frsize < 16 * MIB
+
+
 def require_space(path: Path, size: int) -> None:
     """Raise OSError with ENOSPC if writing `size` more bytes to `path` would fill its file system."""
     if shutil.disk_usage(path.parent).free < size + _RESERVE:

@@ -48,7 +48,7 @@ class LocalStore:
     """
 
     def __init__(self, path: str | Path, schema: str, synchronous: str = "normal", *, version: int = 1) -> None:
-        self._lock = threading.Lock()
+        self._lock, self._path = threading.Lock(), path
         try:
             os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=LOCK_TIMEOUT)
@@ -88,6 +88,11 @@ class LocalStore:
                 if db.in_transaction:  # SQLite rolls back by itself after some errors
                     db.execute("ROLLBACK")
                 raise
+
+    def reserve(self, size: int) -> None:
+        """Allocate bytes for the write-ahead log, which SQLite reuses until the file is closed. Raises OSError."""
+        with self._lock, open(f"{self._path}-wal", "r+b") as log:  # SQLite has no lock on it that closing would end
+            os.posix_fallocate(log.fileno(), 0, size)
 
     def close(self) -> None:
         """Close the connection to the SQLite file."""

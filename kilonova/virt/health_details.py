@@ -8,8 +8,11 @@ from typing import Literal, Protocol, runtime_checkable
 from kilonova.core import host_faults
 from kilonova.virt.driver import Driver, need, offers, silent_hosts
 
-HostFault = Literal["unreachable", "blocked", "storage"]
-"""What hangs: the whole hypervisor, only its list of guests, or the storage of the guests' disks."""
+HostFault = Literal["unreachable", "blocked", "storage", "full"]
+"""What hangs: the whole hypervisor, only its list of guests, or the storage of the guests' disks.
+
+With "full", that storage has no space left. Such a host is not silent.
+"""
 
 
 @runtime_checkable

@@ -181,7 +181,7 @@ class LibvirtDriver:
             self._probes[name].start(self._closed)
 
     def silent_hosts(self) -> Collection[str]:
-        return list(self.host_faults())
+        return [host for host, fault in self.host_faults().items() if fault != "full"]
 
     def host_faults(self) -> Mapping[str, HostFault]:
         return {name: fault for name, probes in self._probes.items() if (fault := probes.find_fault())}

@@ -189,6 +189,22 @@ def test_a_silent_host_of_another_release_counts_as_unreachable(cloud, driver, f
     assert status(cloud) == ("unreachable", True, "AUTO: The hypervisor does not answer.")
 
 
+def test_a_host_with_a_full_disk_is_disabled_but_reports_its_usage_and_its_guests(cloud, agent, driver):
+    driver.faults = {HOST: "full"}
+    wait_until(lambda: status(cloud) == disabled_for("full"))
+    start_guests(cloud, driver, "s1")
+    wait_until(lambda: cloud.node().running_vms == 1)
+    assert [guest.server for guest in agent._list_guests(None, calls.ListGuests((HOST,))).guests] == ["s1"]
+
+
+def test_the_commands_of_real_guests_are_recorded_in_space_that_was_reserved(cloud, agent):
+    log = cloud.directory / "agent.db-wal"
+    before = log.stat()
+    for number in range(1000):
+        agent._state.set_value(str(number), "x" * 2000)
+    assert log.stat().st_size == before.st_size <= before.st_blocks * 512
+
+
 def test_usage_is_reported_beside_a_stuck_guest_and_after_a_hang(cloud, agent, driver):
     driver.faults = {HOST: "blocked"}
     wait_until(lambda: status(cloud)[0])

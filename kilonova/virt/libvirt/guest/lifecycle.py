@@ -8,6 +8,7 @@ to clean up.
 from __future__ import annotations
 
 import logging
+import os
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -20,6 +21,7 @@ from msgspec.structs import replace
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.core import states
 from kilonova.core.errors import TryAgain
+from kilonova.disk_images.files import is_full
 from kilonova.virt.driver import GuestFailed, GuestState, GuestUnharmed, Keep
 from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
@@ -94,6 +96,8 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
         LOG.warning("The domain %s on %s stays: Kilonova did not create it", server, host.name)
         return
     directory = host.get_directory(server)
+    if keep == "nothing":
+        _make_room_to_remove(host, server)
     tear_down(host, server, disks, keep_tpm=keep in ("root", "all"))
     shares.unmount_all(host, server)
     if keep == "nothing":
@@ -219,6 +223,15 @@ def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         as_root.delete_tpm(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
+
+
+def _make_room_to_remove(host: Hypervisor, server: str) -> None:
+    """On a full disk, delete a guest's disks first: the helpers of os-vif and os-brick need space to start."""
+    directory = host.get_directory(server)
+    if directory.path.exists() and not directory.is_shared_with(host.name) and is_full(os.statvfs(directory.path)):
+        if (domain := domains.find(host, server)) is not None:
+            domains.stop(domain)
+        directory.delete_files("disk*", "console.log*")
 
 
 def _refresh_paths(host: Hypervisor, domain: Domain) -> None:

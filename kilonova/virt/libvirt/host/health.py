@@ -9,6 +9,7 @@ from typing import Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
+from kilonova.disk_images import files
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.health_details import HostFault
 from kilonova.virt.libvirt import errors
@@ -52,6 +53,7 @@ class HostProbes:
     def __init__(self, host: Hypervisor) -> None:
         self._host, self._patience = host, host.connection.patience
         self._libvirt, self._storage = _Probe(self._list_domains), _Probe(self._stat_storage)
+        self._full_since: float | None = None
 
     def start(self, closed: threading.Event) -> None:
         """Start the threads, which end when `closed` is set."""
@@ -70,7 +72,10 @@ class HostProbes:
         if self._storage.seconds > self._patience:
             return "storage"
         # Keepalive messages end the call earlier than this if the whole daemon hangs.
-        return "blocked" if self._libvirt.seconds > 1.5 * self._patience else None
+        if self._libvirt.seconds > 1.5 * self._patience:
+            return "blocked"
+        since = self._full_since  # a download that fills the disk soon gives its space back
+        return "full" if since is not None and clock.monotonic() - since > self._patience else None
 
     def _list_domains(self) -> bool:
         try:
@@ -82,7 +87,11 @@ class HostProbes:
 
     def _stat_storage(self) -> bool:
         try:
-            os.statvfs(self._host.instances_path)  # no cache answers this on NFS
+            status = os.statvfs(self._host.instances_path)  # no cache answers this on NFS
         except OSError:  # a soft mount fails instead of hanging
             return False
+        if not files.is_full(status):
+            self._full_since = None
+        elif self._full_since is None:
+            self._full_since = clock.monotonic()
         return True

@@ -172,7 +172,7 @@ def test_hung_storage_is_a_fault_and_holds_up_no_report(daemon, driver, pool, mo
         return daemon.unlocked.wait() and []
 
     calls, usage = [], driver.usage([HOST])
-    monkeypatch.setattr(health, "os", SimpleNamespace(statvfs=hang))
+    monkeypatch.setattr(health, "os", SimpleNamespace(statvfs=lambda path: hang() or SimpleNamespace(f_blocks=0)))
     monkeypatch.setattr(Hypervisor, "list_inactive_versions", hang)
     driver.watch(Mock())
     wait_until(lambda: driver.host_faults() == {HOST: "storage"})
@@ -180,6 +180,17 @@ def test_hung_storage_is_a_fault_and_holds_up_no_report(daemon, driver, pool, mo
     wait_until(lambda: len(calls) == 2)
     daemon.unlocked.set()
     wait_until(lambda: not driver.silent_hosts())
+
+
+@pytest.mark.parametrize("relieved", [{"f_bavail": 4096}, {"f_blocks": 0}], ids=["space", "no size"])
+def test_full_storage_is_a_fault_of_a_host_that_is_not_silent(daemon, driver, pool, monkeypatch, relieved):
+    status = SimpleNamespace(f_blocks=10**6, f_bavail=4095, f_frsize=4096)
+    monkeypatch.setattr(health, "os", SimpleNamespace(statvfs=lambda _: status))
+    driver.watch(Mock())
+    wait_until(lambda: driver.host_faults() == {HOST: "full"})
+    assert not driver.silent_hosts()
+    vars(status).update(relieved)
+    wait_until(lambda: not driver.host_faults())
 
 
 def test_a_guest_whose_emulator_hangs_takes_few_calls_but_can_be_deleted():
