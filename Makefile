@@ -72,9 +72,10 @@ test-openstack: $(VENV)/.dev  ## Test beside real OpenStack services; as root on
 test-takeover: $(VENV)/.dev  ## Take clouds over from a real Nova, and give them back; as root on Debian 12 (some with PARTS=takeover-hosts)
 	@.ci/with-services $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(TAKEOVER_PARTS))
 
-test-kvm: $(VENV)/.volumes $(CLIENT)/.done  ## Test on two emulated hosts with KVM, AppArmor and iSCSI; as root on Debian 12 (some with ARGS="-k moves")
+test-kvm: $(VENV)/.volumes $(CLIENT)/.done  ## Test on two emulated hosts with KVM, AppArmor and iSCSI; as root on Debian 12 (some with ARGS=tests/kvm/host1)
 	env -u KILONOVA_TEST_OPENSTACK_SHARED KILONOVA_TEST_VARIANT=kvm KILONOVA_TEST_OPENSTACK=$${KILONOVA_TEST_OPENSTACK:-/tmp/kilonova-openstack}-kvm \
-		KILONOVA_TEST_PATIENCE=$${KILONOVA_TEST_PATIENCE:-900} $(CLOUD) run +barbican $(PYTEST) -n 2 --tier full tests/kvm $(ARGS)
+		KILONOVA_TEST_PATIENCE=$${KILONOVA_TEST_PATIENCE:-900} $(CLOUD) run +barbican \
+		$(if $(ARGS),$(PYTEST) $(ARGS),sh -c '$(PYTEST) -v -n 2 tests/kvm/host?; first=$$?; $(PYTEST) -v tests/kvm/two_hosts && exit $$first')
 
 test-differential: $(VENV)/.dev  ## Record a real Nova and compare Kilonova with it; as root on Debian 12 (some with ARGS=flavors)
 	KILONOVA_TEST_COMPUTE=nova $(CLOUD) run $(VENV)/bin/python -m tests.differential.record $(ARGS)

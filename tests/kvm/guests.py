@@ -90,16 +90,13 @@ class Guest(Server):
         self.project.guests.remove(self)
 
 
-def root_volume(project, kind):
-    """Return the fields of a server that boots from a volume of a type."""
-    if kind == "nfs":
-        volume = project.new_volume(volume_type=kind, imageRef=project.tiny)
-    else:  # Cinder cannot reach the storage server's devices
-        volume, storage = project.new_volume(volume_type=kind), Host("storage")
-        storage.copy(ETC.parent / "tiny.qcow2", "/tmp/tiny")
-        storage.run(f"qemu-img convert -n -Oraw /tmp/tiny /dev/{kind}/volume-{volume}")
-        for action in ({"os-set_bootable": {"bootable": True}}, {"os-set_image_metadata": {"metadata": PROPERTIES}}):
-            project.member.volume.post(f"/volumes/{volume}/action", action)
+def root_volume(project):
+    """Return the fields of a server that boots from an iSCSI volume. Cinder cannot reach its device."""
+    volume, storage = project.new_volume(volume_type="iscsi"), Host("storage")
+    storage.copy(ETC.parent / "tiny.qcow2", "/tmp/tiny")
+    storage.run(f"qemu-img convert -n -Oraw /tmp/tiny /dev/iscsi/volume-{volume}")
+    for action in ({"os-set_bootable": {"bootable": True}}, {"os-set_image_metadata": {"metadata": PROPERTIES}}):
+        project.member.volume.post(f"/volumes/{volume}/action", action)
     disk = {"uuid": volume, "source_type": "volume", "destination_type": "volume", "boot_index": 0}
     return {"imageRef": "", "block_device_mapping_v2": [disk]}
 

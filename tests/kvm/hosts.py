@@ -1,5 +1,6 @@
 """The emulated KVM hosts, as their operator reaches them: with SSH, systemd and a power switch."""
 
+import fcntl
 import shlex
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -7,6 +8,7 @@ from contextlib import contextmanager
 
 from tests.openstack.access import ETC, User, control, output, wait_long
 from tests.openstack.project import BOOT_ID
+from tests.support.doctor import parse_report
 
 AGENT = "kilonova-libvirt-agent"
 AGENT_FILE = "/etc/kilonova/libvirt-agent.conf"
@@ -17,6 +19,14 @@ def in_parallel(function, items):
     """Return the results of a function for each item. Each emulated host has a core of its own."""
     with ThreadPoolExecutor() as pool:
         return list(pool.map(function, items))
+
+
+@contextmanager
+def exclusive_nfs_server():
+    """Keep the tests of the other host from using the NFS server, which one of them freezes."""
+    with open("/run/nfs-server.lock", "w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
 
 class Host:
@@ -58,6 +68,15 @@ class Host:
         self.run(f"systemctl restart {AGENT}")
         self.await_agent()
 
+    def doctor(self, user="root", changes=""):
+        """Return the checks of `kilonova doctor` by name. changes: the text of a file that is read last."""
+        self.run("install -m 644 /dev/null /run/changes.conf")
+        self.append("/run/changes.conf", changes)
+        options = f"--format json --timeout 300 --config-file {AGENT_FILE} --config-file /run/changes.conf"
+        printed = self.run(f"cd /; set +e; runuser -u {user} -- kilonova doctor {options}; echo $?")
+        report, _, code = printed.rpartition("\n")
+        return parse_report(report, int(code))
+
     def reboot(self):
         with self._new_boot():
             self.run("systemd-run --quiet --on-active=2 systemctl reboot")
@@ -65,7 +84,7 @@ class Host:
     def lose_power(self):
         with self._new_boot():
             control("signal", "KILL", self.name)
-            wait_long(lambda: f"{self.name} stopped" in control("status"))
+            control("stop", self.name)
             control("start", self.name)
 
     @contextmanager

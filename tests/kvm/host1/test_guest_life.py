@@ -3,13 +3,16 @@
 import pytest
 
 from tests.kvm.guests import Guest
+from tests.kvm.hosts import exclusive_nfs_server
 from tests.openstack.access import wait_long
 from tests.openstack.tpm import DEFINE, MARK, READ, succeeds
 
 
 @pytest.fixture(scope="module")
 def guest(project, host):
-    return Guest.start(project, host, ["iscsi", "nfs"])
+    with exclusive_nfs_server():
+        yield Guest.start(project, host, ["iscsi", "nfs"])
+        project.clear()
 
 
 def test_a_guest_runs_under_kvm_confined_by_apparmor_on_the_kernel_datapath(guest, host):
