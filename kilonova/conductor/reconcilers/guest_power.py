@@ -91,7 +91,7 @@ def _is_resumed(api: ApiContext, cell: Cell, server: IdleServerRow) -> bool:
     if current is None or not protection.is_resumed(api, current):
         return False
     latest = actions.list_for_server(cell.database, server.uuid)[:_RESUME_ATTEMPTS]
-    return sum(row.action == "reboot" and row.message is not None for row in latest) < _RESUME_ATTEMPTS
+    return len([row for row in latest if row.action == "reboot" and row.message]) < _RESUME_ATTEMPTS
 
 
 def _store_state(cell: Cell, server: IdleServerRow, values: dict[str, object]) -> bool:
