@@ -63,7 +63,7 @@ class Host:
 
     def configure(self, options):
         """Restart the agent with its original options, and those in the text of a configuration file."""
-        self.run(f"cp -p --no-clobber {AGENT_FILE} /root/original.conf; cp -p /root/original.conf {AGENT_FILE}")
+        self.run(f"cp -p --no-clobber {AGENT_FILE} ~/original.conf; cp -p ~/original.conf {AGENT_FILE}")
         self.append(AGENT_FILE, options)
         self.run(f"systemctl restart {AGENT}")
         self.await_agent()

@@ -27,7 +27,7 @@ def list_on_host(project, host):
     volumes = [row["id"] for server in servers for row in server["os-extended-volumes:volumes_attached"]]
     needed = {*volumes, *(server["id"] for server in servers)}
     words = [server["OS-EXT-SRV-ATTR:instance_name"] for server in servers]
-    if any(project.volume(volume)["volume_type"] == "nfs" for volume in volumes):
+    if any(project.admin.volume.get(f"/volumes/{volume}")["volume"]["volume_type"] == "nfs" for volume in volumes):
         words.append("mount ")
     if any("pci_passthrough:alias" in server["flavor"]["extra_specs"] for server in servers):
         words.append("vfio-pci")

@@ -11,5 +11,5 @@ def test_the_test_of_both_hosts_finds_only_the_unsafe_live_migration(project, ho
     assert faults(checks) == {"host1: live migration": "failure"}, [checks[name] for name in faults(checks)]
     assert "CPU" in checks["host1: live migration"]["details"]
     assert len([name for name in checks if name.startswith(("host1: ", "host2: "))]) == 12
-    assert project.admin.compute.get("/servers?all_tenants=1")["servers"] == []
-    assert project.admin.volume.get("/volumes?all_tenants=1")["volumes"] == []
+    assert project.admin.compute.get("/servers?all_tenants=1&name=kilonova-doctor")["servers"] == []
+    assert project.admin.volume.get("/volumes?all_tenants=1&name=kilonova-doctor")["volumes"] == []

@@ -36,7 +36,7 @@ prepare_cinder() { # The controller's kernel has no NFS client, so Cinder finds 
 await_storage() { await test -e "$STATE/done/volume-groups"; }
 
 step() { once "$1" "$SELF" --inside "${@:2}"; }             # `once` in a new shell, which stops at the first failure
-type_on() { on "$1" sh -ec "cd /root/kilonova; $(cat)"; } # type_on HOST: runs the commands on stdin in the checkout
+type_on() { on "$1" sh -ec "cd /usr/src/kilonova; $(cat)"; } # type_on HOST: runs the commands on stdin in the checkout
 put() { on "$1" install -D -m "$2" /dev/stdin "$3"; }     # put HOST MODE FILE
 
 prepare_host() { # prepare_host NUMBER: what the installer of Debian and the operator's tools would give each machine
@@ -86,11 +86,11 @@ up_sriov_agent() { # on request, and until the host reboots
 
 install_agent() { # install_agent NUMBER: sed takes the place of the editor
     local file=/etc/kilonova/libvirt-agent.conf
-    render kilonova kvm/agent.conf "kvm/agent$1.conf" | put "host$1" 600 /root/more.conf
+    render kilonova kvm/agent.conf "kvm/agent$1.conf" | put "host$1" 600 /etc/kilonova/more
     {
         host_manual '3. Start the agent' 1 | sed '/^editor/,$d'
         echo "sed -i -E 's|http://controller:5000|https://controller:5000|; s|^#cafile.*|cafile = /etc/kilonova/ca.pem|
-            s/(RABBIT|SERVICE)_PASSWORD/$PASSWORD/; s/compute1/host$1/; s/192.0.2.11/198.51.100.$1/; \$r /root/more.conf' $file"
+            s/(RABBIT|SERVICE)_PASSWORD/$PASSWORD/; s/compute1/host$1/; s/192.0.2.11/198.51.100.$1/; \$r /etc/kilonova/more' $file"
         host_manual '3. Start the agent' 1 | sed '1,/^editor/d; /^journalctl/,$d'
     } | type_on "host$1"
 }
