@@ -27,12 +27,7 @@ def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
         _release_lun(host, earlier, disk)
     with block_connections.lock(host, disk):
         known = block_connections.find(host, server, disk) or BlockConnection(server, disk)
-        try:
-            return _open(host, replace(known, disk=disk, reassigned=False))
-        except OSError:
-            if (failed := block_connections.find(host, server, disk)) is not None and failed.device is None:
-                block_connections.delete(host, failed)  # os-brick has cleaned up what it could
-            raise
+        return _open(host, replace(known, disk=disk, reassigned=False), is_new=known.device is None)
 
 
 def reconnect(host: Hypervisor, server: str, disk: Disk) -> Drive:
@@ -76,10 +71,16 @@ def adopt(host: Hypervisor, server: str, disk: Disk, path: str | None) -> None:
             block_connections.write(host, replace(known, device=device, identity=device_links.identify(path or "")))
 
 
-def _open(host: Hypervisor, connection: BlockConnection) -> Drive:
+def _open(host: Hypervisor, connection: BlockConnection, *, is_new: bool = False) -> Drive:
+    """Connect and record a volume. After a failure the record stays for `disconnect`, unless nothing is connected."""
     link = block_connections.get_link(host, connection.server, connection.disk)
     block_connections.write(host, connection)
-    device = os_brick_volumes.connect(host, connection.disk)
+    try:
+        device = os_brick_volumes.connect(host, connection.disk)
+    except OSError:
+        if is_new:
+            block_connections.delete(host, connection)  # os-brick has cleaned up what it could
+        raise
     identity = device_links.identify(device["path"])
     block_connections.write(host, replace(connection, device=device, identity=identity))
     if not identity:  # a connector may return a file

@@ -55,6 +55,20 @@ def test_a_stored_source_leads_to_its_own_volume_or_to_none(array, loss):
     assert array.leftovers() == []
 
 
+def test_a_volume_is_disconnected_although_the_disk_was_too_full_to_record_its_device(array, monkeypatch):
+    def write_unless_connected(host, connection):
+        if connection.device:
+            raise OSError("No space left on device")
+        write(host, connection)
+
+    disk, write = array.export("A", 1), block_connections.write
+    monkeypatch.setattr(block_connections, "write", write_unless_connected)
+    with pytest.raises(OSError, match="No space"):
+        volumes.connect(array.host, "a", disk)
+    volumes.disconnect(array.host, "a", disk)
+    assert array.leftovers() == []
+
+
 def test_a_device_that_is_still_there_is_not_connected_again(array):
     disk = array.export("A", 1)
     source = volumes.connect(array.host, "a", disk).source
