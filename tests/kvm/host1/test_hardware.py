@@ -12,6 +12,7 @@ from tests.openstack.access import ETC, control, wait_long
 CONTROLLER = "172.24.4.1"
 INBOUND, OUTBOUND = 40, 100  # kB/s
 SECONDS = 15
+SECOND_CORE = "/sys/devices/system/cpu/cpu1/online"
 BURN = f"timeout {SECONDS} sh -c 'while :; do :; done' || true"
 
 
@@ -21,7 +22,18 @@ def read_device():
 
 
 @pytest.fixture(scope="module")
-def direct_port(project, host):
+def second_core(host):
+    host.run(f"echo 1 >{SECOND_CORE}")
+    try:
+        host.configure("[compute]\ncpu_dedicated_set = 1")
+        yield
+    finally:
+        host.run(f"echo 0 >{SECOND_CORE}")
+        host.configure("")
+
+
+@pytest.fixture(scope="module")
+def direct_port(project, host, second_core):
     """A port of the type `direct`, which Neutron's SR-IOV agent binds."""
     neutron = project.admin.network
     control("call", "up_sriov_agent")

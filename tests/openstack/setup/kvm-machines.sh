@@ -60,9 +60,11 @@ mount_openstack() { # mount_openstack MACHINE: for the programs of Cinder and Ne
     on "$1" sh -c "mountpoint -q $VENV || mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000,X-mount.mkdir openstack $VENV"
 }
 
-boot_host1() { # It has the newer CPU, a second core for pinning, huge pages, and devices to pass through.
+# host1 has the newer CPU, huge pages, devices to pass through, and a second core for pinned guests. That core is offline
+# until a test needs it: with work on both, the emulated machine can reset, and an isolated one fails NVMe/TCP's connection.
+boot_host1() {
     [ -e "$STATE/machines/device" ] || { echo device >"$STATE/machines/device" && truncate -s 1M "$STATE/machines/device"; }
-    boot host1 1 'intel_iommu=on iommu=pt hugepages=128 modprobe.blacklist=igbvf' \
+    boot host1 1 'intel_iommu=on iommu=pt hugepages=128 maxcpus=1 isolcpus=1 modprobe.blacklist=igbvf' \
         -cpu "$CPU" -smp 2,cores=2 -m 4G -device intel-iommu,intremap=on \
         -device pcie-root-port,id=port1,chassis=1,addr=10 -device pcie-root-port,id=port2,chassis=2,addr=11 \
         -drive "file=$STATE/machines/device,format=raw,if=none,id=device" \
