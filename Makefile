@@ -93,7 +93,7 @@ list-parts:  ## Print the parts of test-full, each of which is a target
 
 # The parts of test-integration
 
-servers: $(VENV)/.mysqlclient $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
+servers: $(VENV)/.mysqlclient $(VENV)/.volumes $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
 	$(PYTEST) -n 2 --tier integration $(OWN_TARGETS) $(ARGS)
 
 one-core-parts:  ## Run guests, chaos-fixed, browser and first-minute, two at a time

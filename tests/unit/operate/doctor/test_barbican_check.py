@@ -60,6 +60,7 @@ def run(tmp_path):
     return call
 
 
+@pytest.mark.integration
 def test_barbican_must_answer_and_accept_the_token(run, url):
     assert run(url) == [("SUCCESS", "")]
     assert run(url, token="other") == [("FAILURE", "[keystone_authtoken]")]
@@ -67,6 +68,7 @@ def test_barbican_must_answer_and_accept_the_token(run, url):
     assert run(url, token="other", logged_in=()) == []
 
 
+@pytest.mark.integration
 def test_a_cloud_without_barbican_fails_only_if_signatures_need_it(run, url):
     assert run(None) == []
     assert run(None, REQUIRED) == [("FAILURE", "The catalogue, or [b")]
