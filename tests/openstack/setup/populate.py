@@ -86,7 +86,7 @@ def share_type():
 def check_share_pools():
     """Fail until Manila's scheduler knows the back end."""
     headers = {"X-OpenStack-Manila-API-Version": "2.82"}
-    assert ADMIN.get(f"{ENDPOINTS['manila'][1]}/scheduler-stats/pools", headers=headers).json()["pools"]
+    assert list_pools(f"{ENDPOINTS['manila'][1]}/scheduler-stats/pools", headers)
 
 
 def cyborg():
@@ -128,9 +128,14 @@ def volumes(*backends):
         ensure(cinder, "/types", "volume_type", {"name": name}, extra_specs={"volume_backend_name": name})
 
 
+def list_pools(url, headers=None):
+    """A call that an API sends before its scheduler has a queue is lost, so do not wait for the RPC timeout."""
+    return ADMIN.get(url, headers=headers or {}, timeout=20).json()["pools"]
+
+
 def check_pools(*backends):
     """Fail until Cinder's scheduler knows all pools: before that, a new volume would go to `error`."""
-    assert len(ADMIN.get("http://controller:8776/v3/scheduler-stats/get_pools").json()["pools"]) == len(backends)
+    assert len(list_pools(f"{ENDPOINTS['cinder'][1]}/scheduler-stats/get_pools")) == len(backends)
 
 
 def flavors():
