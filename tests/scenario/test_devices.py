@@ -198,3 +198,12 @@ def test_the_scheduling_decision_names_the_port_that_found_no_function(here, new
     decision = str(wait_for_decision(here, server))
     assert f"it has 0 free devices of port {ports[-1]} (physical_network=physnet1), wanted 1" in decision
     delete(here.demo, server)
+
+
+def test_the_owner_of_a_numa_guest_is_told_that_devices_may_be_what_it_lacks(here, new_port):
+    numa = flavor(here, "numa-with-ports", 2, hw_numa_nodes="1")
+    server = create(here.demo, flavorRef=numa, networks=[{"port": new_port()} for _ in range(5)])
+    message = wait_for_status(here.demo, server, "ERROR")["fault"]["message"]
+    assert "NUMA topology" in message
+    assert "PCI devices" in message
+    delete(here.demo, server)

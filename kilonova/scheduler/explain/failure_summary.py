@@ -36,7 +36,7 @@ _OWNER_TEXTS: Final = {
     "ComputeFilter": "the hosts with room for it are down or disabled",
     "DifferentHostFilter": "no host with room satisfies the hint different_host",
     "ImagePropertiesFilter": "no host with room can run its image",
-    "NUMATopologyFilter": "no host has room for its NUMA topology, pinned CPUs or huge pages",
+    "NUMATopologyFilter": "no host has room for its NUMA topology, pinned CPUs, huge pages or PCI devices",
     "PciPassthroughFilter": "no host has enough free PCI devices for it",
     "SameHostFilter": "no host with room satisfies the hint same_host",
     "ignore_hosts": "no other host can take it",
