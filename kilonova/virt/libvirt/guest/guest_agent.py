@@ -40,8 +40,8 @@ def quiesce(host: Hypervisor, server: str, on: bool) -> None:
 
 
 def set_clock(domain: Domain) -> None:
-    """Give a guest the host's time after it has not run for a while, if it has a guest agent. Failures are logged."""
-    if domains.read_xml(domain).find(_CHANNEL) is None:
+    """Give a guest the host's time after it has not run for a while, if its guest agent runs. Failures are logged."""
+    if _get_unavailable_reason(domain) is not None:  # as in a new guest, which is paused until its ports are ready
         return
     seconds, fraction = divmod(clock.utcnow().replace(tzinfo=UTC).timestamp(), 1)
     try:
