@@ -15,6 +15,12 @@ from tests.openstack.access import HOSTS
 from tests.openstack.project import new_project
 
 
+def pytest_runtest_logreport(report):
+    """Show a failure at once, while the hosts still have its traces."""
+    if report.failed:
+        print(f"\n{report.nodeid} failed in its {report.when}:\n{report.longreprtext}", flush=True)
+
+
 @pytest.fixture(scope="module")
 def hosts(request):
     if os.environ.get("KILONOVA_TEST_VARIANT") != "kvm":

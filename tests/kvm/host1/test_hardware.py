@@ -1,6 +1,8 @@
 """Dedicated hardware for one guest, and limits for another."""
 
+import shlex
 import socket
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
@@ -14,6 +16,13 @@ INBOUND, OUTBOUND = 40, 100  # kB/s
 SECONDS = 15
 SECOND_CORE = "/sys/devices/system/cpu/cpu1/online"
 BURN = f"timeout {SECONDS} sh -c 'while :; do :; done' || true"
+COUNT_IN_HUGE_PAGES = """
+import os, sys
+pid, text = sys.argv[1:]
+(line,) = (line for line in open(f"/proc/{pid}/maps") if "/dev/hugepages/" in line)
+start, end = (int(address, 16) for address in line.split()[0].split("-"))
+print(os.pread(os.open(f"/proc/{pid}/mem", os.O_RDONLY), end - start, start).count(text.encode()))
+"""
 
 
 def read_device():
@@ -23,12 +32,13 @@ def read_device():
 
 @pytest.fixture(scope="module")
 def second_core(host):
-    host.run(f"echo 1 >{SECOND_CORE}")
+    """A dedicated core, which libvirtd notices only after a restart."""
+    host.run(f"echo 1 >{SECOND_CORE}; systemctl restart libvirtd")
     try:
         host.configure("[compute]\ncpu_dedicated_set = 1")
         yield
     finally:
-        host.run(f"echo 0 >{SECOND_CORE}")
+        host.run(f"echo 0 >{SECOND_CORE}; systemctl restart libvirtd")
         host.configure("")
 
 
@@ -67,17 +77,25 @@ def list_guest_ticks(host):
     return [int(line.split()[9]) for line in host.run("grep '^cpu[0-9]' /proc/stat").splitlines()]
 
 
-def test_a_pinned_guest_runs_on_the_dedicated_cpu(dedicated, host):
+def measure_steal(guest):
+    """Keep a guest busy, and return the share of the time in which, by its own count, it had no CPU."""
+    read = "echo $(cut -d' ' -f1 /proc/uptime; head -1 /proc/stat)"
+    before, after = map(str.split, guest.run(f"{read}; {BURN}; {read}").splitlines())
+    return (int(after[9]) - int(before[9])) / 100 / (float(after[0]) - float(before[0]))
+
+
+def test_a_pinned_guest_has_the_dedicated_cpu_to_itself(dedicated, host):
     before = list_guest_ticks(host)
-    dedicated.run(BURN)
+    assert measure_steal(dedicated) < 0.25
     shared, own = (after - earlier for after, earlier in zip(list_guest_ticks(host), before, strict=True))
     assert own > 10 * max(shared, 1)
 
 
 def test_the_memory_of_a_guest_is_in_huge_pages(dedicated, host):
-    assert host.run(f"grep HugetlbPages /proc/$(cat /run/libvirt/qemu/{dedicated.domain}.pid)/status").split()[
-        1
-    ] == str(128 * 1024)
+    pid, text = host.run(f"cat /run/libvirt/qemu/{dedicated.domain}.pid"), uuid.uuid4().hex
+    assert host.run(f"grep HugetlbPages /proc/{pid}/status").split()[1] == str(128 * 1024)
+    dedicated.run(f"echo {text} >/run/text")
+    assert int(host.run(shlex.join(["python3", "-c", COUNT_IN_HUGE_PAGES, pid, text])))
 
 
 def test_a_guest_writes_to_a_disk_controller_that_vfio_passes_through(dedicated):
@@ -102,7 +120,7 @@ def test_the_cgroup_limits_the_cpu_time_of_a_busy_guest(limited, host):
         return float(words[0]), int(words[3]) / 1e6, int(words[words.index("nr_throttled") + 1])
 
     before = read_times()
-    limited.run(BURN)
+    assert measure_steal(limited) > 0.4
     elapsed, used, throttled = (after - earlier for after, earlier in zip(read_times(), before, strict=True))
     assert throttled > SECONDS
     assert used / elapsed < 0.55

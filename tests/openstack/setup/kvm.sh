@@ -55,7 +55,9 @@ END
 prepare_sriov() {
     echo 'ACTION=="add", SUBSYSTEM=="net", DRIVERS=="igb", ATTR{device/sriov_numvfs}="2"' | put host1 644 /etc/udev/rules.d/70-sriov.rules
     render neutron kvm/sriov-agent.conf | put host1 600 /etc/neutron/sriov-agent.conf
+    on host1 udevadm control --reload # it looks for new rules only every few seconds
     on host1 udevadm trigger --settle --action=add /sys/class/net/eth3
+    on host1 grep -x 2 /sys/class/net/eth3/device/sriov_numvfs
 }
 
 connect_network() { # connect_network NUMBER
