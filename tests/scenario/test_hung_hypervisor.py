@@ -125,6 +125,17 @@ def test_a_hung_host_that_cannot_be_fenced_keeps_its_servers_until_it_is_off(her
     assert show(here, server) == ("ACTIVE", TWO)
 
 
+def test_the_retry_of_a_cancelled_order_names_a_remedy_that_works(here, command):
+    hang(here, fencing="fails")
+    command("ha", "fence", ONE)
+    command("ha", "cancel", ONE)
+    clear_faults(here)
+    wait_for_service(here, "up", "enabled", None)  # so the host has sent a heartbeat
+    hang(here)
+    assert "`kilonova ha fence`" in command("ha", "retry", ONE)[1]
+    assert command("ha", "fence", ONE)[0] == 0
+
+
 def test_an_order_to_fence_ends_with_the_fault(here, server, command):
     hang(here, fencing="fails")
     command("ha", "fence", ONE)

@@ -136,7 +136,8 @@ def _retry(connection: Connection, api: ApiContext, ctx: Context, cell: str, rec
     if recovery.status in OPEN:
         return "it has not ended"
     if host_recoveries.lock_agent(connection, recovery.host) != (recovery.last_heartbeat, recovery.agent_epoch):
-        return "the host has sent a heartbeat since"
+        remedy = ". If it still hangs, fence it again with `kilonova ha fence`" if recovery.ordered else ""
+        return f"the host has sent a heartbeat since{remedy}"
     if recovery.batch is None:
         reason = "An operator has reopened the recovery."
         transitions.set_status(connection, api, recovery, "suspected", reason, ctx.user_id, attempted_at=None)
