@@ -213,6 +213,7 @@ def signal_at_fault(cloud, number):
         os.kill(os.getpid(), number)
 
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job would ignore it
+    hangup = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # and nohup this one
     try:
         with ThreadPoolExecutor(1) as pool:
             sent = pool.submit(send)
@@ -220,6 +221,7 @@ def signal_at_fault(cloud, number):
             sent.result()
     finally:
         signal.signal(signal.SIGINT, previous)
+        signal.signal(signal.SIGHUP, hangup)
 
 
 @pytest.mark.parametrize(
@@ -229,6 +231,7 @@ def signal_at_fault(cloud, number):
         (signal.SIGTERM, "driver-delay", {"call": "unpack"}),
         (signal.SIGTERM, "driver-delay", {"call": "discard"}),
         (signal.SIGINT, "driver-delay", {"call": "disk"}),
+        (signal.SIGHUP, "api-delay", {"operation": "POST /servers"}),
         (signal.SIGTERM, "api-delay", {"operation": "POST /servers"}),
         (signal.SIGINT, "api-delay", {"operation": "DELETE /v2.0/subnets/{id}"}),
     ],

@@ -71,9 +71,15 @@ def run(arguments: argparse.Namespace) -> int:
     arguments.boot = arguments.boot or bool(arguments.hosts)
     if not arguments.boot and (given := [name for name in _BOOT_OPTIONS if getattr(arguments, name) is not None]):
         arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot or --hosts")
+    if empty := [name for name in _BOOT_OPTIONS if getattr(arguments, name) == ""]:
+        arguments.usage_error(f"--{empty[0].replace('_', '-')} needs a name or an id")
     report = Report(arguments.timeout, _print_finding if arguments.format == "text" else lambda _: None)
     logging.disable()  # log lines would only repeat the findings
-    previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a trial server is removed
+    previous_handlers = {  # so that a test server is removed
+        number: signal.signal(number, signal.default_int_handler)
+        for number in (signal.SIGTERM, signal.SIGHUP)
+        if signal.getsignal(number) != signal.SIG_IGN  # as under nohup
+    }
     try:
         _run_checks(report, arguments)
     except KeyboardInterrupt:
@@ -81,7 +87,8 @@ def run(arguments: argparse.Namespace) -> int:
     except Exception as error:  # monitoring must get a failure, and its JSON
         report.add(Finding("doctor", Result.FAILURE, f"It could not go on: {format_error(error)}", "Run it again"))
     finally:
-        signal.signal(signal.SIGTERM, previous_handler)
+        for number, handler in previous_handlers.items():
+            signal.signal(number, handler)
         logging.disable(logging.NOTSET)
     if arguments.format == "json":
         checks = [asdict(finding) | {"result": finding.result.name.lower()} for finding in report.findings]

@@ -33,7 +33,7 @@ _WITH_DESCRIPTION: Final = "2.19"
 
 @contextmanager
 def defer_interrupt() -> Iterator[None]:
-    """Raise the KeyboardInterrupt of Ctrl-C or SIGTERM only after the block. A second signal raises it at once."""
+    """Raise the KeyboardInterrupt of a signal only after the block. A second signal raises it at once."""
     received: list[int] = []
 
     def receive(number: int, _frame: object) -> None:
@@ -41,7 +41,7 @@ def defer_interrupt() -> Iterator[None]:
         if len(received) > 1:
             raise KeyboardInterrupt
 
-    numbers = [n for n in (signal.SIGINT, signal.SIGTERM) if signal.getsignal(n) is signal.default_int_handler]
+    numbers = [n for n in signal.valid_signals() if signal.getsignal(n) is signal.default_int_handler]
     try:
         for number in numbers:
             signal.signal(number, receive)
@@ -192,7 +192,8 @@ class BootTestResources:
             if flavor["ram"] >= (image.get("min_ram") or 0) and flavor["disk"] * _GIB >= disk
         ]
         if not (usable := flavors if name_or_id else fitting):
-            raise CheckFailed(f"There is no flavor {name_or_id or 'that the image fits'}.", "--flavor")
+            fix = "--flavor; a private flavor needs access for the project of the user that calls Neutron"
+            raise CheckFailed(f"There is no flavor {name_or_id or 'that the image fits'}.", fix)
         return min(usable, key=lambda flavor: (flavor["ram"], flavor["vcpus"], flavor["disk"]))
 
     def find_or_create_network(self, name_or_id: str | None) -> str:

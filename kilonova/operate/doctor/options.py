@@ -8,6 +8,7 @@ from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.operate.doctor.report import CheckWarning, Report
+from kilonova.wiring.drivers import find_factory
 
 
 def check_files(report: Report, conf: Any, *, is_agent: bool) -> None:
@@ -16,6 +17,8 @@ def check_files(report: Report, conf: Any, *, is_agent: bool) -> None:
     def probe() -> str:
         findings = review(conf, ("agent",) if is_agent else [name for name in PROCESSES if name != "agent"])
         findings.require_usable()
+        if is_agent and conf.compute_driver:
+            find_factory(conf.compute_driver)
         if findings.warnings:
             raise CheckWarning(" ".join(findings.warnings))
         return ", ".join(conf.config_file)

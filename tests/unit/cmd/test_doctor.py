@@ -184,3 +184,16 @@ def test_what_neutron_lacks_is_named(missing, result, setting):
     report = Report(60, lambda _: None)
     network.check(report, load(), rest, ["host1", "host2"])
     assert [(one.result.name, setting in one.fix) for one in report.findings if one.fix] == [(result, True)]
+
+
+def test_a_misspelt_driver_fails(tmp_path):
+    check = doctor(tmp_path, [], "[DEFAULT]\ncompute_driver = libvirt.LibvirtDrivr")["configuration"]
+    assert check["result"] == "failure"
+    assert "did you mean libvirt.LibvirtDriver" in check["details"]
+
+
+@pytest.mark.parametrize("option", ["--image", "--flavor", "--network", "--volume-type"])
+def test_an_empty_name_is_a_usage_error(tmp_path, capsys, option):
+    with pytest.raises(SystemExit, match="2"):
+        doctor(tmp_path, [], "", "--boot", option, "")
+    assert f"{option} needs a name" in capsys.readouterr().err
