@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from uuid import uuid4
@@ -31,11 +32,14 @@ def booting(guest: Guest, times: int) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(("halt", "status", "go"), [("pause", "PAUSED", "unpause"), ("suspend", "SUSPENDED", "resume")])
-def test_a_halted_guest_goes_on_where_it_was(guest: Guest, halt: str, status: str, go: str) -> None:
+def test_a_halted_guest_goes_on_with_the_time_of_its_host(guest: Guest, halt: str, status: str, go: str) -> None:
     with booting(guest, 0):
+        guest.run("date -s 2001-01-01")
+        before = int(time.time())
         guest.act(halt, then=status)
         assert bool(guest.qemu()) == (halt == "pause")
         guest.act(go)
+        assert int(guest.run("date +%s")) >= before
 
 
 def test_stop_lets_the_guest_save_its_files(guest: Guest) -> None:
