@@ -97,6 +97,17 @@ def test_a_host_that_is_drained_during_a_hang_stays_disabled(here, command):
     wait_for_service(here, "up", "disabled", "drained")
 
 
+def test_a_host_that_is_enabled_during_a_hang_gets_servers_only_after_it(here):
+    admin, path = here.admin.at("2.74"), f"/os-services/{service(here)['id']}"
+    hang(here)
+    admin.ok("PUT", path, {"status": "disabled", "disabled_reason": "repair"})
+    shown = admin.ok("PUT", path, {"status": "enabled"})["service"]
+    assert (shown["status"], shown["disabled_reason"]) == ("disabled", f"AUTO: {FAULT}")
+    wait_for_status(admin, create(admin, host=ONE), "ERROR")
+    clear_faults(here)
+    wait_for_service(here, "up", "enabled", None)
+
+
 def test_an_operator_fences_only_a_hung_host_whatever_its_mode(here, server, command):
     assert "reports no fault" in command("ha", "fence", ONE)[1]
     hang(here)

@@ -13,7 +13,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova import __version__
-from kilonova.core import clock, ids, liveness
+from kilonova.core import clock, host_faults, ids, liveness
 from kilonova.core.errors import NotFound
 from kilonova.db.cell_schema import agents, services
 from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
@@ -145,6 +145,7 @@ _ENABLE = (
     .where(services.c.id == sa.bindparam("row"), services.c.deleted.is_(False))
     .values(disabled=sa.bindparam("off"), disabled_reason=sa.bindparam("reason"))
 )
+_FAULT = sa.select(services.c.fault).where(services.c.id == sa.bindparam("row"))
 _FORCE = (
     services.update()
     .where(services.c.id == sa.bindparam("row"), services.c.deleted.is_(False))
@@ -159,9 +160,14 @@ _DELETE = (
 
 
 def set_disabled(connection: Connection, service: int, *, disabled: bool, reason: str | None = None) -> None:
-    """Disable or enable a service. Enabling clears the reason. Raises ServiceNotFound."""
+    """Disable or enable a service. Raises ServiceNotFound.
+
+    Enabling clears the operator's reason. A host with a fault stays disabled for that fault, until it ends.
+    """
     values = {"row": service, "off": disabled, "reason": reason if disabled else None}
     _check_updated(connection.execute(_ENABLE, values).rowcount, service)
+    if not disabled and (fault := connection.execute(_FAULT, {"row": service}).scalar()):
+        connection.execute(_ENABLE, values | {"off": True, "reason": host_faults.to_disabled_reason(fault)})
 
 
 def set_forced_down(connection: Connection, service: int, *, forced_down: bool) -> None:
