@@ -29,7 +29,12 @@ class DecisionNotFound(NotFound):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova explain` to its argument parser."""
     add = parser.add_argument
-    add("reference", metavar="SERVER|REQUEST-ID", help="a server's name or id, a request id, or a decision's number")
+    add(
+        "reference",
+        type=api_clients.parse_name,
+        metavar="SERVER|REQUEST-ID",
+        help="a server's name or id, a request id, or a decision's number",
+    )
     api_clients.add_decision_options(parser)
     add("--owner", action="store_true", help="show only what the server's owner may see: nothing about hosts")
     api_clients.add_options(parser)

@@ -18,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     listing = add("list", _list, "list the snapshots")
     delete = add("delete", _delete, "delete a snapshot")
     for child in (save, restore, delete):
-        child.add_argument("name", metavar="NAME", help="the name of the snapshot")
+        child.add_argument("name", type=api_clients.parse_name, metavar="NAME", help="the name of the snapshot")
         api_clients.add_cloud_options(child)
     save.add_argument("--replace", action="store_true", help="replace an existing snapshot of the same name")
     api_clients.add_options(listing)

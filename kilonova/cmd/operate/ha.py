@@ -51,7 +51,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
             target.add_argument("host", metavar="HOST", nargs="?", help="the host's name")
             target.add_argument("--aggregate", metavar="NAME", help="the aggregate's name")
         if name in _HOST_COMMANDS:
-            child.add_argument("host", metavar="HOST", nargs="?" if name == "status" else None, help="the host's name")
+            child.add_argument(
+                "host",
+                type=api_clients.parse_name,
+                metavar="HOST",
+                nargs="?" if name == "status" else None,
+                help="the host's name",
+            )
         if name in _HOST_COMMANDS and name != "plan":
             child.add_argument(
                 "--wait",

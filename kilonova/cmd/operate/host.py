@@ -36,7 +36,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     for name, text in (_START_COMMANDS | _CONTROL_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
         count = "?" if name == "status" else None
-        child.add_argument("host", metavar="HOST", nargs=count, help="the host's name in `kilonova host status`")
+        child.add_argument(
+            "host",
+            type=api_clients.parse_name,
+            metavar="HOST",
+            nargs=count,
+            help="the host's name in `kilonova host status`",
+        )
         child.set_defaults(plan=False, kind=name, wait=name not in ("status", "pause"))
         if name == "drain":
             child.add_argument("--plan", action="store_true", help="show where each server would go, and move nothing")

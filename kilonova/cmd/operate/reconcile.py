@@ -27,7 +27,9 @@ class ReconcileUsageInvalid(Invalid):
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova reconcile` to its argument parser."""
-    parser.add_argument("name", nargs="?", metavar="NAME", help="the reconciler to run (default: list all)")
+    parser.add_argument(
+        "name", type=api_clients.parse_name, nargs="?", metavar="NAME", help="the reconciler to run (default: list all)"
+    )
     parser.add_argument("--dry-run", action="store_true", help="show what the reconciler would do; change nothing")
     add = parser.add_mutually_exclusive_group().add_argument
     add("--pending", action="store_true", help="list the findings that wait for an operator, and change nothing")

@@ -51,6 +51,13 @@ class AdminRequired(Forbidden):
     )
 
 
+def parse_name(text: str) -> str:
+    """Parse an argument that becomes a segment of a URL's path, where an empty one would select another route."""
+    if not text:
+        raise argparse.ArgumentTypeError("it must not be empty")
+    return text
+
+
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that select the cloud and the output format."""
     add_cloud_options(parser)

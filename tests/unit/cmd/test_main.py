@@ -44,3 +44,10 @@ def test_wrong_usage_has_exit_code_two(arguments: list[str], capsys: pytest.Capt
         main(arguments)
     assert left.value.code == 2
     assert "usage: kilonova" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("command", ["ha fence", "ha status", "host drain", "snapshot delete", "reconcile", "explain"])
+def test_an_empty_name_is_a_usage_error(capsys, command):
+    with pytest.raises(SystemExit) as ended:
+        main([*command.split(), ""])
+    assert (ended.value.code, "must not be empty" in capsys.readouterr().err) == (2, True)
