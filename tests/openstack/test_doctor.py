@@ -113,7 +113,11 @@ def test_a_server_migrates_with_its_volume_from_and_to_each_host(admin, tmp_path
 
 
 def test_what_was_created_is_removed_after_a_failure(admin, tmp_path):
-    assert_named(doctor(tmp_path, CONTROLLER, "", "--boot", "--flavor=none"), "boot: server", "failure", "--flavor")
+    admin.compute.post("/flavors", {"flavor": {"id": "vast", "name": "vast", "ram": 128, "vcpus": 1, "disk": 10**6}})
+    try:
+        assert_named(doctor(tmp_path, CONTROLLER, "", "--boot", "--flavor=vast"), "boot: server", "failure", "--flavor")
+    finally:
+        admin.compute.delete("/flavors/vast")
     assert leftovers(admin) == []
 
 

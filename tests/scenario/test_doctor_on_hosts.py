@@ -188,19 +188,47 @@ def test_unusable_hosts_are_refused_before_anything_is_created(cloud, run, monke
 def test_the_volume_has_the_chosen_type(cloud, run):
     cloud.admin.ok("POST", "/types", {"volume_type": {"name": "fast"}}, service=VOLUME)
     assert "of type fast is in use on a" in run("--hosts=a", "--volume-type=fast")["a: attach"]["details"]
-    assert_named(run("--hosts=a", "--volume-type=slow"), "boot: preparation", "failure", "--volume-type")
-    assert_named(run("--boot", "--volume-type=slow"), "boot: volume", "failure", "--volume-type")
+
+
+@pytest.mark.parametrize("test", ["--boot", "--hosts=a"])
+@pytest.mark.parametrize("option", ["--image", "--flavor", "--volume-type", "--network"])
+def test_a_wrong_name_is_refused_before_anything_is_created(run, test, option):
+    assert_named(checks := run(test, option, "none"), "boot: preparation", "failure", option)
+    assert checks["boot: removal"]["details"] == "nothing is left"
+
+
+def test_a_named_network_needs_a_subnet(cloud, run):
+    body = {"network": {"name": "bare", "shared": True}}
+    network = cloud.admin.ok("POST", "/networks", body, service=NETWORK)["network"]["id"]
+    assert run("--boot", "--network=bare")["boot: preparation"]["details"] == "The network bare has no subnet."
+    subnet = {"network_id": network, "cidr": "192.0.2.0/24", "ip_version": 4}
+    cloud.admin.ok("POST", "/subnets", {"subnet": subnet}, service=NETWORK)
+    assert faults(run("--boot", "--network=bare")) == {}
+    cloud.admin.ok("DELETE", f"/networks/{network}", service=NETWORK)
+
+
+@pytest.mark.parametrize("slow", ["server", "volume"])
+def test_a_resource_that_takes_too_long_names_the_timeout(run, monkeypatch, slow):
+    original = boot_test_resources.BootTestResources.wait_for_status_change
+
+    def time_out(resources, kind, key, *pending):
+        return original(resources, kind, key, *pending) | ({"status": pending[0]} if kind == slow else {})
+
+    monkeypatch.setattr(boot_test_resources.BootTestResources, "wait_for_status_change", time_out)
+    assert_named(checks := run("--boot", "--boot-timeout=77"), f"boot: {slow}", "failure", "--boot-timeout")
+    assert checks[f"boot: {slow}"]["details"].endswith("after 77 seconds.")
 
 
 def test_without_cinder_no_volume_is_attached_and_no_type_is_accepted(run):
     changes = "[cinder]\nos_region_name = none"
     assert run("--hosts=a", changes=changes)["a: attach"]["details"] == "skipped, because there is no Cinder"
-    assert_named(run("--boot", "--volume-type=fast", changes=changes), "boot: volume", "failure", "--volume-type")
+    assert_named(run("--boot", "--volume-type=fast", changes=changes), "boot: preparation", "failure", "--volume-type")
 
 
 def test_boot_alone_tests_one_server(run):
     checks = run("--boot")
-    assert list(checks) == [f"boot: {step}" for step in ("port", "volume", "server", "events of neutron", "removal")]
+    steps = ("preparation", "port", "volume", "server", "events of neutron", "removal")
+    assert list(checks) == [f"boot: {step}" for step in steps]
     assert (faults(checks), checks["boot: removal"]["details"]) == ({}, "server, volume, port, subnet, network")
 
 

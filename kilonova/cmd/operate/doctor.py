@@ -8,7 +8,9 @@ from __future__ import annotations
 import argparse
 import json
 import logging
+import os
 import signal
+import sys
 from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
@@ -65,6 +67,18 @@ def _parse_hosts(text: str) -> list[str]:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the checks and print their findings."""
+    try:
+        code = _check_and_print(arguments)
+        sys.stdout.flush()
+    except OSError as error:  # the usual exit code 1 would mean mere warnings
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes it again at its exit
+        if not isinstance(error, BrokenPipeError):
+            config_options.print_notice(f"kilonova: The findings cannot be written: {error.strerror}.")
+        return 2
+    return code
+
+
+def _check_and_print(arguments: argparse.Namespace) -> int:
     from kilonova.operate.doctor.report import Finding, Report, format_error
     from kilonova.operate.placement.status import Result
 

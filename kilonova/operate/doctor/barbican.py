@@ -12,7 +12,7 @@ from kilonova.clients.rest import EndpointNotFound
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
-_ADDRESS: Final = "The catalogue, or [barbican] barbican_endpoint, barbican_endpoint_type, barbican_region_name, cafile"
+_ADDRESS: Final = "The catalog, or [barbican] barbican_endpoint, barbican_endpoint_type, barbican_region_name, cafile"
 _ADDRESS_OPTS: Final = (
     cfg.StrOpt("barbican_endpoint"),
     cfg.StrOpt("barbican_endpoint_type", default="public"),

@@ -53,18 +53,33 @@ def check(
     """Run the steps of the boot test until one fails. Always deletes the created resources, even if interrupted."""
     test = BootTest(conf, BootTestResources(clients, options.seconds), cells, options)
     steps: list[tuple[str, str, Callable[[], str]]] = [("boot: port", "--network", test.create_port)]
-    if "cinder" in clients or options.volume_type is not None:
+    if "cinder" in clients:
         steps.append(
             ("boot: volume", "[DEFAULT] enabled_backends, default_volume_type in cinder.conf", test.add_volume)
         )
     steps.append(("boot: server", LOGS, test.boot))
     steps.append((*EVENTS_CHECK, test.check_events))
     try:
+        if not prepare(report, test.resources, options):
+            return
         for step in steps:
             if not report.add(run_check(*step)):
                 break
     finally:
         remove_resources(report, test.resources)
+
+
+def prepare(report: Report, resources: BootTestResources, options: BootOptions) -> bool:
+    """Look up what the options name, and only then create the network if none is named. Return whether that worked."""
+
+    def probe() -> str:
+        image = resources.find_image(options.image)
+        flavor = resources.find_flavor(options.flavor, image)
+        resources.find_volume_type(options.volume_type)
+        resources.choose_network(options.network)
+        return f"image {image['name']}, flavor {flavor['name']}, network {resources.network}"
+
+    return report.add(run_check("boot: preparation", "--network", probe))
 
 
 def remove_resources(report: Report, resources: BootTestResources) -> None:
@@ -83,10 +98,8 @@ class BootTest:
         self.port = self.volume = self.server = ""
 
     def create_port(self) -> str:
-        """Create the server's port, and a network unless the options name one."""
-        self.port = self.resources.create(
-            "port", network_id=self.resources.find_or_create_network(self._options.network)
-        )
+        """Create the server's port."""
+        self.port = self.resources.create("port", network_id=self.resources.network)
         return self.port
 
     def add_volume(self, zone: str | None = None) -> str:
@@ -95,9 +108,10 @@ class BootTest:
         self.volume = self.resources.create(
             "volume", size=1, **{name: value for name, value in fields.items() if value}
         )
-        if (
-            status := self.resources.wait_for_status_change("volume", self.volume, "creating")["status"]
-        ) != "available":
+        status = self.resources.wait_for_status_change("volume", self.volume, "creating")["status"]
+        if status == "creating":
+            raise self.resources.build_timeout("The new volume is still creating", "The logs of Cinder")
+        if status != "available":
             raise CheckFailed(f"The new volume is in status {status}.")
         # Only services may detach. Detaching a nonexistent attachment tests this permission and changes nothing.
         rest, path = self.resources.locate("volume", self.volume)
@@ -122,6 +136,8 @@ class BootTest:
             block_device_mapping_v2=[root, volume] if self.volume else [root],
         )
         server = self.resources.wait_for_status_change("server", self.server, "BUILD")
+        if server["status"] == "BUILD":
+            raise self.resources.build_timeout("The server is still in status BUILD", self._suggest_fix("") or LOGS)
         if server["status"] != "ACTIVE":
             reason = server.get("fault", {}).get("message", "")
             details = f"The server is in status {server['status']}. {reason}".strip()

@@ -7,7 +7,7 @@ from typing import Final
 from kilonova.clients.rest import Doc
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
-from kilonova.operate.doctor.boot_test import BootTest
+from kilonova.operate.doctor.boot_test import LOGS, BootTest
 from kilonova.operate.doctor.report import CheckFailed
 
 _VERSION: Final = "2.84"  # the first in which the events of an action have the reason for a failure
@@ -106,7 +106,7 @@ class ServerActions:
             return self._get_migration_status() in (*_MOVED, *_NOT_MOVED) and self.show()[_TASK] is None
 
         if not self._resources.wait_until(has_ended):
-            raise self._build_timeout(f"The migration {route} is still {self._get_migration_status()}")
+            raise self._resources.build_timeout(f"The migration {route} is still {self._get_migration_status()}", LOGS)
         if (status := self._get_migration_status()) in _NOT_MOVED:
             reason = self._resources.wait_until(lambda: self._find_failure(request), _REASON_SECONDS) or ""
             raise CheckFailed(f"The migration {route} has ended with the status {status}. {reason}".strip())
@@ -117,11 +117,7 @@ class ServerActions:
         if (status := self._show_volume()["status"]) != wanted:
             if reason := self._find_failure(request):
                 raise CheckFailed(f"The volume is {status}. {reason}")
-            raise self._build_timeout(f"The volume is still {status}")
-
-    def _build_timeout(self, state: str) -> CheckFailed:
-        fix = "--boot-timeout, or the logs of the conductor and of the agents"
-        return CheckFailed(f"{state} after {self._resources.seconds:g} seconds.", fix)
+            raise self._resources.build_timeout(f"The volume is still {status}", LOGS)
 
     def _send(self, method: str, suffix: str, body: Doc | None = None) -> str:
         """Send a request about the server, and return the request's id."""

@@ -7,7 +7,6 @@ is a source and a destination of both kinds.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -44,10 +43,8 @@ def check(
     if not report.check("boot: hosts", "--hosts", partial(_check_hosts, clients["compute"], region, hosts)):
         return
     try:
-        if not report.add(run_check("boot: preparation", "--network", partial(_prepare, resources, options))):
+        if not boot_test.prepare(report, resources, options):
             return
-        if options.network is None:
-            options = replace(options, network=next(key for kind, key in resources.created if kind == "network"))
         report.table = {host: dict.fromkeys(_STEPS, "not tried") for host in hosts}
         for host, following in zip(hosts, (*hosts[1:], hosts[0]), strict=True):
             _HostTest(report, conf, BootTest(conf, resources, region.databases, options), host, following).run()
@@ -75,15 +72,6 @@ def _check_hosts(compute: RestClient, region: RegionInfo, hosts: Sequence[str]) 
         places = ", ".join(f"{host} in {cells[host][0]}" for host in hosts)
         raise CheckFailed(f"The hosts are in different cells: {places}.", "--hosts; test each cell on its own")
     return f"{format_names(hosts)}: up and enabled in {cells[hosts[0]][0]}"
-
-
-def _prepare(resources: BootTestResources, options: BootOptions) -> str:
-    """Look up what all servers use, so that a wrong name fails once, and create the network if none is named."""
-    image = resources.find_image(options.image)
-    flavor = resources.find_flavor(options.flavor, image)
-    resources.find_volume_type(options.volume_type)
-    network = resources.find_or_create_network(options.network)
-    return f"image {image['name']}, flavor {flavor['name']}, network {network}"
 
 
 class _HostTest:

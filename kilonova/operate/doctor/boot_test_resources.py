@@ -62,6 +62,7 @@ class BootTestResources:
     created: (kind, id) pairs of the resources that are not deleted yet, oldest first.
     unanswered: the kinds of resources that may exist although the request to create them has failed.
     description: marks the resources of this run, because other runs use the same name.
+    network: the id of the network of all test servers, once it is chosen.
     """
 
     clients: Mapping[str, RestClient]
@@ -69,6 +70,7 @@ class BootTestResources:
     created: list[tuple[str, str]] = field(default_factory=list)
     unanswered: set[str] = field(default_factory=set)
     description: str = field(default_factory=lambda: f"Run {ids.new_uuid()} of kilonova doctor")
+    network: str = ""
 
     def locate(self, kind: str, key: str | None = None) -> tuple[RestClient, str]:
         """Return the REST client and URL path for a kind of resource, or for the resource with the id `key`."""
@@ -106,6 +108,10 @@ class BootTestResources:
         """Wait until a resource is in none of the `pending` statuses, or the timeout expires; return the resource."""
         self.wait_until(lambda: self.show(kind, key)["status"] not in pending)
         return self.show(kind, key)
+
+    def build_timeout(self, state: str, fix: str) -> CheckFailed:
+        """Return the failure of a wait that has timed out."""
+        return CheckFailed(f"{state} after {self.seconds:g} seconds.", f"{fix}, or --boot-timeout")
 
     def remove_all(self) -> str:
         """Delete all created resources. Raises CheckFailed naming those that are left, also if it is interrupted."""
@@ -196,19 +202,21 @@ class BootTestResources:
             raise CheckFailed(f"There is no flavor {name_or_id or 'that the image fits'}.", fix)
         return min(usable, key=lambda flavor: (flavor["ram"], flavor["vcpus"], flavor["disk"]))
 
-    def find_or_create_network(self, name_or_id: str | None) -> str:
-        """Return the id of the network with this name or id; by default, create an isolated network."""
+    def choose_network(self, name_or_id: str | None) -> None:
+        """Use the network with this name or id; by default, create an isolated network."""
         if name_or_id is None:
-            network_id = self.create("network")
-            self.create("subnet", network_id=network_id, cidr="192.0.2.0/24", ip_version=4)
-            return network_id
+            self.network = self.create("network")
+            self.create("subnet", network_id=self.network, cidr="192.0.2.0/24", ip_version=4)
+            return
         rest, path = self.locate("network")
         networks = _filter_by_name(
-            pagination.read_all(rest.get, path, "networks", {"fields": ["id", "name"]}), name_or_id
+            pagination.read_all(rest.get, path, "networks", {"fields": ["id", "name", "subnets"]}), name_or_id
         )
         if len(networks) != 1:
             raise CheckFailed(f"There are {len(networks)} networks {name_or_id}.", "--network")
-        return str(networks[0]["id"])
+        if not networks[0]["subnets"]:
+            raise CheckFailed(f"The network {name_or_id} has no subnet.", "--network")
+        self.network = networks[0]["id"]
 
 
 def _filter_by_name(resources: list[Doc], name_or_id: str | None) -> list[Doc]:

@@ -99,7 +99,7 @@ def check(
         ):
             working[service.name] = access.rest
     if embedded:
-        fix = f"Register real services in the catalogue in place of the embedded {', '.join(embedded)}"
+        fix = f"Register real services in the catalog in place of the embedded {', '.join(embedded)}"
         report.add(Finding("embedded services", Result.WARNING, embedded_process.WARNING, fix))
     return working
 
@@ -108,7 +108,7 @@ def _build_client(conf: Any, users: ServiceUsers, service: Service, owner: str) 
     name = service.name
     override = "endpoint_template" if name == "cinder" else "endpoint_override"
     choice = "catalog_info, os_region_name" if name == "cinder" else "service_type, valid_interfaces, region_name"
-    address = f"[{name}] {override}" if conf[name][override] else f"The catalogue, or [{name}] {choice}, {override}"
+    address = f"[{name}] {override}" if conf[name][override] else f"The catalog, or [{name}] {choice}, {override}"
     return _ServiceClient(service, users.create_client(name), name, owner, address)
 
 

@@ -1,7 +1,10 @@
 """`kilonova doctor` on SQLite files. tests/deploy and tests/openstack run it with other services."""
 
+import os
 import shutil
 import sqlite3
+import subprocess
+import sys
 import threading
 from contextlib import closing
 from datetime import timedelta
@@ -197,3 +200,14 @@ def test_an_empty_name_is_a_usage_error(tmp_path, capsys, option):
     with pytest.raises(SystemExit, match="2"):
         doctor(tmp_path, [], "", "--boot", option, "")
     assert f"{option} needs a name" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_an_output_that_is_closed_is_no_mere_warning(tmp_path, form):
+    reader, writer = os.pipe()
+    os.close(reader)
+    program = "from kilonova.cmd.main import script; script()"
+    command = [sys.executable, "-c", program, "doctor", f"--format={form}", f"--config-file={tmp_path}/none"]
+    with open(writer, "wb") as output:
+        done = subprocess.run(command, stdout=output, stderr=subprocess.PIPE, check=False)
+    assert (done.returncode, done.stderr) == (2, b"")

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from kilonova.core.ids import is_uuid_like
 from kilonova.operate.doctor.report import CheckFailed, Report
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -33,6 +34,8 @@ def check(report: Report, host: Hypervisor, *, has_libvirt: bool) -> None:
 
 def _check_secret(host: Hypervisor, keys: list[bytes]) -> str:
     """Check that the secret has a value, and add that to `keys` unless the secret is private."""
+    if not is_uuid_like(host.settings.rbd_secret_uuid):
+        raise CheckFailed("The option is not a UUID.", "[libvirt] rbd_secret_uuid; `virsh secret-list` shows the UUIDs")
     secret = None
     with errors.ignore(libvirt.VIR_ERR_NO_SECRET):
         secret = host.connection.get().secretLookupByUUIDString(host.settings.rbd_secret_uuid)
@@ -74,7 +77,10 @@ def _check_login(host: Hypervisor, keys: list[bytes]) -> str:
         return _NOT_TRIED.format("python3-rados")
     except rados.Error as error:
         if settings.uses_ceph or settings.images_rbd_ceph_conf:
-            raise CheckFailed(f"Ceph's configuration: {error}", "[libvirt] images_rbd_ceph_conf") from error
+            file = settings.images_rbd_ceph_conf or "Ceph's default ceph.conf"
+            raise CheckFailed(
+                f"{file} is missing, unreadable or invalid: {error}", "[libvirt] images_rbd_ceph_conf"
+            ) from error
         return _NOT_TRIED.format("ceph.conf")
     user, source = settings.rbd_user or "admin", "the libvirt secret" if any(keys) else "its keyring"
     try:

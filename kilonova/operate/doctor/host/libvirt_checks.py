@@ -31,7 +31,7 @@ _CLOSE_SECONDS: Final = 1.0
 def check(report: Report, conf: Any) -> None:
     """Check the host of a libvirt agent."""
     hosts: list[Hypervisor] = []
-    fix = "That option, or the access of this user to [DEFAULT] state_path"
+    fix = "The access of this user to [DEFAULT] state_path"
     if not report.check("options of libvirt", fix, partial(_create_host, conf, report.seconds, hosts)):
         return
     host, answers = hosts[0], list[ET.Element]()
@@ -49,7 +49,10 @@ def check(report: Report, conf: Any) -> None:
 
 
 def _create_host(conf: Any, seconds: float, hosts: list[Hypervisor]) -> str:
-    host = libvirt_host.create_host(conf, Path(conf.state_path))
+    try:
+        host = libvirt_host.create_host(conf, Path(conf.state_path))
+    except ConfigError as error:
+        raise CheckFailed(str(error), "Correct these options") from error
     patience = 2 * int(min(seconds, _MAX_SECONDS)) + 2  # so that only the check's own timeout ends a wait
     hosts.append(replace(host, connection=Connection(host.connection.uri, patience)))
     return f"virt_type = {host.settings.virt_type}, images_type = {host.settings.images_type}"

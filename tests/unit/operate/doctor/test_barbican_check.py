@@ -64,14 +64,14 @@ def run(tmp_path):
 def test_barbican_must_answer_and_accept_the_token(run, url):
     assert run(url) == [("SUCCESS", "")]
     assert run(url, token="other") == [("FAILURE", "[keystone_authtoken]")]
-    assert run(f"{url}/wrong") == [("FAILURE", "The catalogue, or [b")]
+    assert run(f"{url}/wrong") == [("FAILURE", "The catalog, or [bar")]
     assert run(url, token="other", logged_in=()) == []
 
 
 @pytest.mark.integration
 def test_a_cloud_without_barbican_fails_only_if_signatures_need_it(run, url):
     assert run(None) == []
-    assert run(None, REQUIRED) == [("FAILURE", "The catalogue, or [b")]
+    assert run(None, REQUIRED) == [("FAILURE", "The catalog, or [bar")]
     assert run(None, f"{REQUIRED}\n[barbican]\nbarbican_endpoint = {url}") == [("SUCCESS", "")]
 
 

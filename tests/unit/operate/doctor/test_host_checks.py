@@ -43,7 +43,8 @@ def test_a_healthy_host_passes_and_is_not_changed(host):
 
 
 def test_contradicting_options_are_named(host):
-    assert_result(host.run("cpu_mode = custom"), "options of libvirt", "failure", "must be set together")
+    assert_result(checks := host.run("cpu_mode = custom"), "options of libvirt", "failure", "must be set together")
+    assert "state_path" not in checks["options of libvirt"]["fix"]
 
 
 def test_the_reason_why_libvirt_is_unusable_is_named_and_the_storage_is_still_checked(host):
@@ -56,13 +57,15 @@ def test_the_reason_why_libvirt_is_unusable_is_named_and_the_storage_is_still_ch
 
 @pytest.mark.parametrize("check", ["libvirt", "O_DIRECT"])
 def test_a_libvirt_or_a_mount_that_hangs_fails_after_the_timeout(host, transfer, check):
-    released = threading.Event()
+    released, earlier = threading.Event(), set(threading.enumerate())
     hanging = host.bindings["libvirt"].openAuth if check == "libvirt" else transfer
     hanging.side_effect = lambda *_: released.wait() and host.libvirt
     try:
         checks = host.run("", "--timeout=0.5")
     finally:
         released.set()
+        for thread in set(threading.enumerate()) - earlier:  # they must not outlive the fake bindings
+            thread.join(30)
     assert (checks[check]["details"], "initiator" in checks) == ("No answer within 0.5 seconds.", True)
 
 
@@ -251,6 +254,7 @@ def test_a_secret_must_exist_and_have_a_value(host, secret):
     assert_result(host.run(VOLUMES), "ceph secret", "failure", f"virsh secret-set-value {UUID}")
     host.libvirt.secretLookupByUUIDString.side_effect = LibvirtError("no secret", NO_SECRET)
     assert_result(host.run(VOLUMES), "ceph secret", "failure", "virsh secret-define")
+    assert host.run("rbd_secret_uuid = ceph")["ceph secret"]["details"] == "The option is not a UUID."
 
 
 def test_the_value_of_a_private_secret_is_looked_for_in_the_files_of_libvirt(host, secret):
@@ -280,6 +284,7 @@ def test_only_local_disks_need_the_bindings_and_the_files_of_ceph(host, secret, 
     cluster.side_effect = CephError("no file")
     assert_result(host.run(VOLUMES), "ceph cluster", "success", "not tried without ceph.conf")
     assert_result(host.run(DISKS), "ceph cluster", "failure", "images_rbd_ceph_conf")
+    assert_result(host.run(DISKS + "images_rbd_ceph_conf = /a.conf"), "ceph cluster", "failure", "/a.conf is missing")
     del host.bindings["rados"]
     assert_result(host.run(VOLUMES), "ceph cluster", "success", "not tried without python3-rados")
     assert_result(host.run(DISKS), "ceph cluster", "failure", "Install python3-rados")
