@@ -29,7 +29,7 @@ _STEPS: Final = {
     "attach": _VOLUME_FIX,
     _LIVE: "[libvirt] cpu_mode, cpu_models and live_migration_scheme of both hosts, or the logs of their agents",
     _COLD: "SSH between both hosts as the agent's user, or the logs of their agents",
-    "detach": _VOLUME_FIX,
+    "detach": f"--image, whose operating system must boot and release the disk; {_VOLUME_FIX}",
     "delete": boot_test.BY_HAND,
 }
 """The steps for each host, with their fixes."""
