@@ -32,13 +32,15 @@ _DELETE = sa.delete(scheduler_decisions).where(_D.id.in_(sa.bindparam("b_ids", e
 _DELETE_SERVERS = sa.delete(scheduler_decision_servers).where(_S.decision_id.in_(sa.bindparam("b_ids", expanding=True)))
 _BY_ID = sa.select(_D.id, _D.decision).where(_D.id == sa.bindparam("b_id"))
 _BY_IDS = sa.select(_D.id, _D.decision).where(_D.id.in_(sa.bindparam("b_ids", expanding=True)))
-_LATEST = sa.select(_D.decision).order_by(_D.id.desc()).limit(sa.bindparam("b_most"))
+# Ids give only the order of insertion: each scheduler writes with a delay, and conductors write at once.
+_NEWEST_FIRST = (_D.created_at.desc(), _D.id.desc())
+_LATEST = sa.select(_D.decision).order_by(*_NEWEST_FIRST).limit(sa.bindparam("b_most"))
 _SERVERS_OF = sa.select(_S.decision_id).where(_S.server_uuid == sa.bindparam("b_server"))
-_OF_SERVER = sa.select(_D.id).where(_D.id.in_(_SERVERS_OF)).order_by(_D.id.desc()).limit(sa.bindparam("b_most"))
+_OF_SERVER = sa.select(_D.id).where(_D.id.in_(_SERVERS_OF)).order_by(*_NEWEST_FIRST).limit(sa.bindparam("b_most"))
 _OF_REQUEST = (
     sa.select(_D.id)
     .where(_D.request_id == sa.bindparam("b_request"))
-    .order_by(_D.id.desc())
+    .order_by(*_NEWEST_FIRST)
     .limit(sa.bindparam("b_most"))
 )
 
@@ -126,7 +128,7 @@ def _delete_chunk(database: Database, upto: int) -> int:
 def list_summaries(
     database: Database, filters: DecisionFilter, limit: int, below: int | None = None
 ) -> list[DecisionSummary]:
-    """Return up to `limit` summaries of the scheduling decisions that match `filters`, newest first.
+    """Return up to `limit` summaries of the scheduling decisions that match `filters`, last stored first.
 
     below: return only decisions with a smaller id, for paging.
     """

@@ -37,6 +37,17 @@ def test_a_decision_is_found_by_each_of_its_servers_and_by_its_request(api: Data
     assert decisions.get(api, 10**9) is None
 
 
+def test_a_decision_that_is_stored_late_does_not_hide_a_newer_one(api):
+    server = ids.new_uuid()
+    placed = made(servers=(server,), request_id="req-1")
+    failed = made(AT + timedelta(milliseconds=1), Outcome.NO_ALTERNATE.value, servers=(server,), request_id="req-1")
+    decisions.insert(api, [failed, placed])
+    found = decisions.list_ids_for_server(api, server, 5)
+    assert [decisions.get(api, number) for number in found] == [failed, placed]
+    assert decisions.list_ids_for_request(api, "req-1", 1) == found[:1]
+    assert decisions.list_newest(api, 2) == [failed, placed]
+
+
 def test_lists_are_newest_first_filtered_and_in_pages(api: Database) -> None:
     server = ids.new_uuid()
     decisions.insert(
