@@ -85,6 +85,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     code, text = command("ha", "retry", ONE)
     assert (code, "Servers evacuated: 5. Not recovered: 0 protected, 1 unprotected." in text) == (0, True)
     assert show(here, local)[0] == "ACTIVE"
+    wait_until(lambda: any(row["event_type"] == "host_recovery.incomplete" for row in sent_notifications.sent(here)))
     sent = [
         row for row in sent_notifications.sent(here) if row["event_type"].startswith(("host_recovery.", "ha_mode."))
     ]

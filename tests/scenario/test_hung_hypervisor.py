@@ -7,7 +7,7 @@ import pytest
 from tests.scenario import scheduler_commands
 from tests.scenario.lab_helpers import add_fault, clear_faults
 from tests.scenario.running_cloud import act, boot, create, start_cloud, wait_for_status
-from tests.scenario.scheduler_commands import SERVICE
+from tests.scenario.scheduler_commands import SERVICE, wait_for_decision
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
@@ -67,6 +67,7 @@ def test_a_hung_host_is_up_gets_no_servers_says_why_and_recovers(here, server, c
     act(here.admin, server, "os-stop")
     refused = create(here.admin.at("2.74"), host=ONE)
     wait_for_status(here.admin, refused, "ERROR")
+    wait_for_decision(here, refused)
     assert "disabled" in command("explain", refused)[1]
     code, text = command("status", "--findings-timeout=0")
     assert (code, f"problem: No new servers go to {ONE}: {FAULT}" in text) == (4, True)
