@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from kilonova.virt.libvirt.host import python_binding
+
 TIERS = ("fast", "integration", "full")
 FOLDERS = {
     "tests/browser/": "integration",
@@ -28,6 +30,7 @@ TIMEOUTS = {"fast": 180, "integration": 600, "full": 3600}
 """Seconds after which a test fails, with its fixtures. A marker `timeout` overrides them."""
 QUARANTINE = Path(__file__).parents[1] / "quarantine.txt"
 MAX_QUARANTINED = 10
+_TIER = pytest.StashKey[str]()
 
 
 def read_quarantine(path):
@@ -71,12 +74,25 @@ def pytest_collection_modifyitems(config, items):
     quarantined, wanted = read_quarantine(QUARANTINE), config.getoption("--tier") or TIERS
     selected, deselected = [], []
     for item in items:
-        tier = tier_of(item, quarantined)
+        tier = item.stash[_TIER] = tier_of(item, quarantined)
         if not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(TIMEOUTS[tier]))
         (selected if tier in wanted else deselected).append(item)
     config.hook.pytest_deselected(items=deselected)
     items[:] = selected
+
+
+def _refuse_binding(name):
+    raise ImportError(f"the first tier of tests runs without {name}")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    """Hide the bindings of libvirt and Ceph from the first tier, which must also pass on machines without them."""
+    with pytest.MonkeyPatch.context() as patch:
+        if item.stash[_TIER] == "fast":
+            patch.setattr(python_binding, "_load", _refuse_binding)
+        return (yield)
 
 
 def _refuse_skip(report):

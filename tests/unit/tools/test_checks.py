@@ -16,6 +16,7 @@ import logging, threading, time, warnings
 import pytest
 from kilonova.core.concurrency import threads
 from kilonova.core.concurrency.pool import Pool
+from kilonova.virt.libvirt.host import python_binding
 
 def in_pool(function):
     pool = Pool("sample", 1)
@@ -24,6 +25,7 @@ def in_pool(function):
 
 def test_plain(request):
     assert request.node.get_closest_marker("timeout").args == (180,)
+    assert "first tier" in python_binding.get_import_error()
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
 def test_kinds(kind): pass

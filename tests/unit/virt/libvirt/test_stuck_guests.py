@@ -14,7 +14,7 @@ from kilonova.core import ids, states
 from kilonova.virt.driver import GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import driver as driver_module
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.guest import consoles, domains, keys
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import connection, events, guest_calls, guest_list, health
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -51,7 +51,7 @@ class Libvirt:
 @pytest.fixture
 def daemon(monkeypatch):
     made, binding = Libvirt(), MagicMock(libvirtError=type("LibvirtError", (Exception,), {}))
-    for module in (connection, errors, events, guest_list, health, domains):
+    for module in (connection, errors, events, guest_list, health, domains, keys):
         monkeypatch.setattr(module, "libvirt", binding)
     monkeypatch.setattr(connection, "threads", Mock(start=lambda _name, run: run() or Mock()))  # so it is never late
     monkeypatch.setattr(connection, "open_uri", made.open)

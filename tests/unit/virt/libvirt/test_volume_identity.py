@@ -13,6 +13,7 @@ from msgspec import structs
 
 from kilonova.bus.guest import Disk, Share
 from kilonova.virt.driver import ShareFailed
+from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domain_metadata, domains
 from kilonova.virt.libvirt.nova import inspection
 from kilonova.virt.libvirt.privileged import as_root
@@ -190,7 +191,8 @@ def test_a_connection_that_failed_leaves_nothing_and_keeps_its_error(array):
     assert array.leftovers() == []
 
 
-def test_a_disconnection_that_failed_is_repeated_later(array):
+def test_a_disconnection_that_failed_is_repeated_later(array, monkeypatch):
+    monkeypatch.setattr(errors, "libvirt", Mock(libvirtError=type("LibvirtError", (Exception,), {})))
     volumes.connect(array.host, "a", array.export("A", 1))
     array.failing.add("disconnect")
     volumes.disconnect_others(array.host, "a", keep=())
