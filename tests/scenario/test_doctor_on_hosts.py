@@ -50,7 +50,8 @@ def cloud(running, monkeypatch):
     yield running
     clear_faults(running)
     assert list_named(running) == {}
-    assert running.left() == NO_LEFTOVERS
+    # A server that is deleted during scheduling is gone before the scheduler has released its claim.
+    wait_until(lambda: running.left() == NO_LEFTOVERS, explain=running.left)
 
 
 def list_named(cloud):
