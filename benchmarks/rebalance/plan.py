@@ -22,7 +22,7 @@ from benchmarks.cloud import wait_until_active, wait_until_idle
 from benchmarks.process import run_cloud
 from benchmarks.region import count_usable_hosts
 from benchmarks.target import Api, Target, log_in
-from kilonova.conf.rebalance import MAX_MOVES
+from kilonova.conf.groups.rebalance import MAX_MOVES
 
 FLAVORS = ((1, 1024), (1, 2048), (2, 4096), (4, 8192))
 """vCPUs and MiB."""

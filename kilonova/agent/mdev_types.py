@@ -7,7 +7,7 @@ from typing import Any
 from oslo_config import cfg
 
 from kilonova.conf.config_files import describe_invalid
-from kilonova.conf.devices import build_type_options
+from kilonova.conf.groups.devices import build_type_options
 from kilonova.conf.load import ConfigError
 from kilonova.core.pci.addresses import is_address
 from kilonova.core.pci.mdev import MdevType

@@ -10,7 +10,8 @@ from functools import partial
 
 from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import Cells
-from kilonova.db.queries import quota_usage, server_addresses
+from kilonova.db.queries import quota_usage
+from kilonova.db.queries.listing import server_addresses
 from kilonova.sql.connection import Connection
 from kilonova.sql.denormalized_table_checks import DerivedTable
 from kilonova.sql.engine import Database

@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from kilonova.cells.cell_databases import Cell, Cells
 from kilonova.core.errors import NotFound
 from kilonova.core.server import Server
-from kilonova.db.queries import block_devices, build_requests, server_scan, servers
+from kilonova.db.queries import block_devices, build_requests, servers
+from kilonova.db.queries.listing import server_scan
 from kilonova.db.schema_sync import require_cell
 from kilonova.sql import connectivity
 

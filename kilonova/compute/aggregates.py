@@ -22,7 +22,7 @@ from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Una
 from kilonova.db.queries import aggregates
 from kilonova.db.queries.aggregates import ZONE
 from kilonova.db.queries.aggregates import Aggregate as Aggregate  # for handlers of the API too
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
 
 LOG = logging.getLogger(__name__)

@@ -21,8 +21,8 @@ from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries.journal import get_tables
-from kilonova.db.queries.journal_statements import JournalTables
+from kilonova.db.queries.workflows.journal import get_tables
+from kilonova.db.queries.workflows.journal_statements import JournalTables
 from kilonova.sql.engine import Database
 
 _API_JOURNAL = get_tables(api_schema.metadata)

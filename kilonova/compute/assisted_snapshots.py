@@ -16,8 +16,9 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
-from kilonova.db.queries import block_devices, journal
-from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
+from kilonova.db.queries import block_devices
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import ActionRecord, NewWorkflow
 
 
 class VolumeNotAttached(Invalid):

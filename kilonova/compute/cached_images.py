@@ -18,8 +18,8 @@ from kilonova.compute.notifications import resources
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, Unavailable
-from kilonova.db.queries import journal
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 
 LOG = logging.getLogger(__name__)
 

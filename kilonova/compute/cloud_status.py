@@ -18,10 +18,11 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.ha.transitions import NEEDS_OPERATOR
 from kilonova.core import clock, host_faults, liveness
-from kilonova.db.queries import cloud_overview, cloud_status, host_recoveries, journal, services
+from kilonova.db.queries import cloud_overview, cloud_status, host_recoveries, services
 from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.services import Service
+from kilonova.db.queries.workflows import journal
 from kilonova.sql.connection import Connection
 
 Doc = dict[str, Any]

@@ -34,8 +34,9 @@ from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import actions as records
-from kilonova.db.queries import journal, servers
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries import servers
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
 
 LOG = logging.getLogger(__name__)

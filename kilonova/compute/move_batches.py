@@ -26,12 +26,13 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Forbidden, NotFound
 from kilonova.core.image_properties import is_true
 from kilonova.core.server import Server
-from kilonova.db.queries import host_workload, journal, move_batches, move_planning, servers
+from kilonova.db.queries import host_workload, move_batches, move_planning, servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.move_batches import UNFINISHED, Batch, Member
 from kilonova.db.queries.move_planning import MoveFacts
-from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.db.queries.services import Service, set_disabled
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

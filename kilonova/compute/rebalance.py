@@ -21,9 +21,10 @@ from kilonova.compute.rebalance_plan import RebalanceRequest
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.db.queries import hosts, journal, move_batches, takeover
+from kilonova.db.queries import hosts, move_batches, takeover
 from kilonova.db.queries.move_batches import NO_HOST, UNFINISHED, Batch, Member
-from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS, NewWorkflow
 
 _STATUSES: Final = ("running", "paused", "cancelling", "failed", "cancelled", "done")
 """The statuses of batches. A rebalancing has the first one that any of its batches has."""

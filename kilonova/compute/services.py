@@ -20,8 +20,8 @@ from kilonova.core.errors import Conflict, Invalid, Unavailable
 from kilonova.db.queries import compute_nodes, host_workload, services, zones
 from kilonova.db.queries import hosts as host_rows
 from kilonova.db.queries.hosts import COMPUTE
-from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.db.queries.services import Service, ServiceNotFound
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 
 LOG = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ from kilonova.core import clock, host_faults, liveness
 from kilonova.core.metrics import Metric, Sample
 from kilonova.db.queries import cloud_status
 from kilonova.db.queries.hosts import COMPUTE
-from kilonova.db.queries.journal_statements import ENDED, JournalTables
+from kilonova.db.queries.workflows.journal_statements import ENDED, JournalTables
 from kilonova.sql.connection import Connection
 
 HOSTS: Final = Metric(

@@ -1,1 +1,1 @@
-"""The oslo.config options of all services, one module per option group, and the code that loads them."""
+"""The oslo.config options of all services, the code that loads them, and the formats of other files."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from oslo_config import cfg
 
-from kilonova.conf import (
+from kilonova.conf.groups import (
     api,
     application_credential,
     archive,

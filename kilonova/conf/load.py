@@ -14,10 +14,10 @@ from typing import Any, Final
 
 from oslo_config import cfg
 
-from kilonova.conf import reconcilers
 from kilonova.conf.applications import APPLICATIONS, COMPUTE, PLACEMENT
 from kilonova.conf.config_files import Assignment, escape, read_assignments, read_value
 from kilonova.conf.errors import ConfigError
+from kilonova.conf.groups import reconcilers
 from kilonova.conf.nova_options import add_deprecated_names
 from kilonova.conf.review import review
 from kilonova.core import log

@@ -13,11 +13,12 @@ from typing import Any, Final, Literal
 
 from oslo_config import cfg
 
-from kilonova.conf import devices, unsupported_options
+from kilonova.conf import unsupported_options
 from kilonova.conf.applications import DECLARED
 from kilonova.conf.config_files import Assignment, escape, format_key, locate, read_assignments, read_value
 from kilonova.conf.errors import ConfigError
-from kilonova.conf.libvirt_disks import IMAGES_TYPE
+from kilonova.conf.groups import devices
+from kilonova.conf.groups.libvirt_disks import IMAGES_TYPE
 from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS, add_deprecated_names, build_option
 from kilonova.conf.option_classes import HARMLESS, LIBRARIES, LOGIN_GROUPS, find_entry
 from kilonova.conf.unsupported_options import HYPERVISOR, LIBVIRT, STOPPING, WARNING, Unsupported

@@ -12,7 +12,7 @@ from typing import Any, Final
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, seeded_random
 from kilonova.core.concurrency import nonblocking, run_token
-from kilonova.db.queries import workflow_progress
+from kilonova.db.queries.workflows import workflow_progress
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.session_path import strip_session_prefix
 

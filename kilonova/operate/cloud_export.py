@@ -16,7 +16,7 @@ from keystoneauth1.exceptions import ClientException, EndpointNotFound
 from openstack.connection import Connection
 from openstack.exceptions import SDKException, ServiceDisabledException, raise_from_response
 
-from kilonova.conf import simulated
+from kilonova.conf.groups import simulated
 from kilonova.core.errors import Unavailable
 from kilonova.core.escaping import to_printable
 

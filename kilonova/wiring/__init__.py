@@ -1,25 +1,17 @@
 """Dependency injection: assembles each service process from its components.
 
-Only this package decides whether a component is real, embedded, local or remote. There is one module per process, so
-that each process imports only the code that it runs.
+Only this package and `all_in_one` decide whether a component is real, embedded, local or remote. There is one module
+per process, so that each process imports only the code that it runs.
 """
 
-from typing import TYPE_CHECKING, Any
+from importlib import import_module
+from typing import Any
 
-if TYPE_CHECKING:
-    from kilonova.wiring.process_components import Cloud
-    from kilonova.wiring.standalone.up_process import all_in_one
-
-__all__ = ["Cloud", "all_in_one"]
+_MOVED = {"Cloud": "kilonova.wiring.process_components", "all_in_one": "kilonova.all_in_one.up_process"}
 
 
 def __getattr__(name: str) -> Any:
-    if name == "all_in_one":
-        from kilonova.wiring.standalone.up_process import all_in_one
-
-        return all_in_one
-    if name == "Cloud":
-        from kilonova.wiring.process_components import Cloud
-
-        return Cloud
-    raise AttributeError(name)
+    """Resolve the names that this package had up to release 0.2.0."""
+    if name not in _MOVED:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}", name=name)
+    return getattr(import_module(_MOVED[name]), name)

@@ -12,7 +12,7 @@ from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler.policy import make_policy
 from kilonova.cells import denormalized_tables
 from kilonova.compute.notifications.server_changes import watch_servers
-from kilonova.conf.http_server import build_server_url
+from kilonova.conf.groups.http_server import build_server_url
 from kilonova.http import metrics as http_metrics
 from kilonova.http import middleware
 from kilonova.http.auth import Auth

@@ -9,7 +9,7 @@ from typing import Any
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import remote_consoles
 from kilonova.conf.config_files import escape
-from kilonova.conf.http_server import build_server_url
+from kilonova.conf.groups.http_server import build_server_url
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import from_conf, restrict_tls

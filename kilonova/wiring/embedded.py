@@ -19,7 +19,7 @@ from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.images import HttpImages
 from kilonova.clients.rest import RestClient, Transport
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.embedded import SERVICES
+from kilonova.conf.groups.embedded import SERVICES
 from kilonova.core.metrics import OFF, Meters
 from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.identity import app as identity

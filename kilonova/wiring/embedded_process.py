@@ -10,7 +10,7 @@ from urllib.parse import urljoin
 
 from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.http_server import build_server_url
+from kilonova.conf.groups.http_server import build_server_url
 from kilonova.http import metrics as http_metrics
 from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.server.server import HttpServer

@@ -6,7 +6,7 @@ import logging
 from functools import partial
 from typing import Any
 
-from kilonova.conf.http_server import build_server_url
+from kilonova.conf.groups.http_server import build_server_url
 from kilonova.http import metrics as http_metrics
 from kilonova.http import middleware
 from kilonova.http.server.server import HttpServer

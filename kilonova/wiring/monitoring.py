@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from kilonova.conf.errors import ConfigError
-from kilonova.conf.http_server import build_server_url
+from kilonova.conf.groups.http_server import build_server_url
 from kilonova.core import process_metrics
 from kilonova.core.concurrency import threads
 from kilonova.core.metrics import Meters, Metric, Sample

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.conf import database_urls
-from kilonova.conf.http_server import build_server_url
+from kilonova.conf.groups.http_server import build_server_url
 from kilonova.http import metrics as http_metrics
 from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticator

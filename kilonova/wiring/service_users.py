@@ -14,7 +14,7 @@ from kilonova.clients.auth import (
     load_service_tokens,
 )
 from kilonova.clients.rest import RestClient, Transport
-from kilonova.conf.service_clients import get_connection_options
+from kilonova.conf.groups.service_clients import get_connection_options
 from kilonova.http.transport import create_socket_transport
 
 LOG = logging.getLogger(__name__)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kilonova import workflows
 from kilonova.compute.servers.actions import ACTIONS
-from kilonova.db.queries.new_workflow import ActionRecord
+from kilonova.db.queries.workflows.new_workflow import ActionRecord
 from kilonova.workflows.engine.step import DECLARATIONS, Workflow
 
 

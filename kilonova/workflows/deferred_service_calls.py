@@ -14,8 +14,8 @@ from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import ForgetHost, MirrorAggregates
-from kilonova.compute.servers import block_device_volumes
-from kilonova.compute.servers.boot_volumes import DeleteVolumes
+from kilonova.compute.servers.storage import block_device_volumes
+from kilonova.compute.servers.storage.boot_volumes import DeleteVolumes
 from kilonova.workflows.engine.step import NOTHING, Failure, NoState, Parked, Run, Step, Workflow, declare
 
 LOG = logging.getLogger(__name__)

@@ -1,7 +1,7 @@
 """Workflows `attach_interface` and `detach_interface`, in the server's cell.
 
 The API request has bound the port already, or marked the interface in the server's row as being detached
-(`compute.servers.interfaces`).
+(`compute.servers.network.interfaces`).
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ import msgspec
 from kilonova.bus.guest import Vif
 from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import network_info, port_allocations, port_binding
-from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY, AttachInterface, DetachInterface
-from kilonova.compute.servers.port_binding import change_vifs, exclude_vif, is_detaching
+from kilonova.compute.servers.network import network_info, port_allocations, port_binding
+from kilonova.compute.servers.network.interfaces import ATTACHMENT_PROFILE_KEY, AttachInterface, DetachInterface
+from kilonova.compute.servers.network.port_binding import change_vifs, exclude_vif, is_detaching
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection

@@ -14,7 +14,7 @@ from typing import Any, Final, Literal
 from kilonova.bus.calls import GUEST_UNHARMED, SHARE_FAILED
 from kilonova.bus.guest_commands import CommandId, Power, Reboot, guest_power, guest_reboot
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import shares
+from kilonova.compute.servers.storage import shares
 from kilonova.core import states
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command

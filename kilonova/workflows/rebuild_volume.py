@@ -13,8 +13,8 @@ from kilonova.bus.calls import GUEST_NOT_FOUND
 from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
-from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.rebuild import RebuildParams
+from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice

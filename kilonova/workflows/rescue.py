@@ -10,8 +10,8 @@ from kilonova.bus.calls import GUEST_UNHARMED
 from kilonova.bus.guest import Image
 from kilonova.bus.guest_commands import CommandId, guest_rescue, guest_unrescue
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import shares
 from kilonova.compute.servers.rescue import RescueParams
+from kilonova.compute.servers.storage import shares
 from kilonova.core import clock, states
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command

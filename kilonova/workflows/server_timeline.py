@@ -16,7 +16,8 @@ from kilonova.compute.servers import instance_actions
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import json
 from kilonova.core.scheduling.decision import Decision
-from kilonova.db.queries import decisions, journal_history, journal_statements
+from kilonova.db.queries import decisions
+from kilonova.db.queries.workflows import journal_history, journal_statements
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import now_ms
 from kilonova.workflows.engine.timeline import Period

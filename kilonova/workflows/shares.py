@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kilonova.bus.guest_commands import CommandId, Unmount, guest_unmount
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.shares import ATTACHING, DETACHING, ERROR, INACTIVE, ShareParams
+from kilonova.compute.servers.storage.shares import ATTACHING, DETACHING, ERROR, INACTIVE, ShareParams
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
 from kilonova.sql.connection import Connection

@@ -8,7 +8,7 @@ from contextlib import suppress
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.snapshot import SnapshotParams
-from kilonova.compute.servers.volume_backed_snapshot import VolumeImageParams, discard, thaw
+from kilonova.compute.servers.storage.volume_backed_snapshot import VolumeImageParams, discard, thaw
 from kilonova.core.errors import Conflict, Forbidden
 from kilonova.db.queries import servers
 from kilonova.workflows.admin_password import on_done, on_failed

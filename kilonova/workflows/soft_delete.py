@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import shares
+from kilonova.compute.servers.storage import shares
 from kilonova.core import clock, states
 from kilonova.db.queries import build_requests, servers
 from kilonova.sql.connection import Connection

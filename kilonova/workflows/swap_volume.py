@@ -15,8 +15,8 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import CommandId, SwapDisk, guest_swap_disk
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import block_device_volumes
-from kilonova.compute.servers.volume_swap import SwapVolume
+from kilonova.compute.servers.storage import block_device_volumes
+from kilonova.compute.servers.storage.volume_swap import SwapVolume
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, servers

@@ -1,7 +1,8 @@
 """Workflows `attach_volume` and `detach_volume`, in the server's cell.
 
-The API request has already reserved the volume, or set it to "detaching" (`compute.servers.volume_attachments`). For a
-server without a host only the rows and the attachment change, and its next host connects the volume.
+The API request has already reserved the volume, or set it to "detaching"
+(`compute.servers.storage.volume_attachments`). For a server without a host only the rows and the attachment change, and
+its next host connects the volume.
 """
 
 from __future__ import annotations
@@ -14,11 +15,12 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import block_device_volumes
-from kilonova.compute.servers.volume_attachments import VolumeParams, list_workflows
+from kilonova.compute.servers.storage import block_device_volumes
+from kilonova.compute.servers.storage.volume_attachments import VolumeParams, list_workflows
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
-from kilonova.db.queries import block_devices, journal, servers
+from kilonova.db.queries import block_devices, servers
+from kilonova.db.queries.workflows import journal
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (

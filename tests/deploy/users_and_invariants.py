@@ -12,7 +12,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from kilonova.db.queries.journal_statements import LIVE
+from kilonova.db.queries.workflows.journal_statements import LIVE
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import Deployment
 from tests.http.compute.cloud import COMPUTE, ComputeClient

@@ -9,8 +9,8 @@ from unittest import mock
 
 import requests
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
-from kilonova.wiring import all_in_one
 from tests.differential.notification_logs import NovaLogs, collect_from_kilonova
 from tests.http.compute.cloud import BASE, PASSWORD
 from tests.scenario.running_cloud import settings

@@ -10,11 +10,11 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.cmd.main import main
 from kilonova.cmd.support import state_dir
 from kilonova.cmd.support.client_files import write_client_files
 from kilonova.http.transport import SocketTransport
-from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, login
 from tests.scenario.running_cloud import SECRETS, RunningCloud, settings
 

@@ -12,13 +12,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.clients.rest import Transport
 from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import WsgiTransport
-from kilonova.wiring import Cloud, all_in_one
+from kilonova.wiring.process_components import Cloud
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.support.waiting import TIMEOUT, wait_until

@@ -12,9 +12,9 @@ import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import ClientConnection, connect
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
-from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console, token_of
 from tests.scenario.running_cloud import boot, delete, settings, wait_for_status

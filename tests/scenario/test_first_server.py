@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
-from kilonova.wiring import all_in_one
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient, login
 from tests.scenario.running_cloud import (

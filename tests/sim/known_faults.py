@@ -11,8 +11,9 @@ from unittest.mock import Mock, patch
 from kilonova.agent.evacuated_guests import EvacuatedGuests
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.servers import action_start, actions, volume_attachments
+from kilonova.compute.servers import action_start, actions
 from kilonova.compute.servers.lookup import FoundServer, require_cell
+from kilonova.compute.servers.storage import volume_attachments
 from kilonova.conductor.ha.attempt import Attempt
 from kilonova.conductor.ha.silence import Silence
 from kilonova.core import clock, ids

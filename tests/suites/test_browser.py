@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.db.cell_schema import console_auth_tokens
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.font import GLYPHS
 from kilonova.virt.simulated.screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, LINES, WIDTH
-from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console
 from tests.ports import free_port

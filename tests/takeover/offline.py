@@ -13,9 +13,9 @@ import sqlalchemy as sa
 
 from kilonova.cmd.main import main
 from kilonova.cmd.takeover import deployments
-from kilonova.operate.nova import records
-from kilonova.operate.nova.interfaces import NeutronCache
-from kilonova.operate.nova.server_reading import SERVER_COLUMNS
+from kilonova.takeover import records
+from kilonova.takeover.interfaces import NeutronCache
+from kilonova.takeover.server_reading import SERVER_COLUMNS
 
 CELLS = {"cell0": "nova_cell0", "cell1": "nova", "cell2": "nova_cell2"}
 OWN_DATABASES = ("api", *CELLS, "placement_copy")

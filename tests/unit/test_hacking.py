@@ -22,9 +22,8 @@ SQL_PACKAGES = (
     "kilonova/sql/",
     "kilonova/db/",
     "kilonova/placement/store/",
-    "kilonova/operate/nova/",
+    "kilonova/takeover/",
     "kilonova/operate/placement/",
-    "kilonova/operate/twin/",
     "kilonova/embedded/",
 )
 CLOCK_AND_RANDOM_CALLS = {

@@ -15,8 +15,8 @@ from kilonova.bus.live_migration import DriverData, Plan, Progress
 from kilonova.bus.rpc_method import Call
 from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import TransportError
-from kilonova.compute.servers import volume_swap
 from kilonova.compute.servers.lookup import find
+from kilonova.compute.servers.storage import volume_swap
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context, preserved
 from kilonova.core.errors import Unavailable

@@ -30,8 +30,8 @@ from kilonova.bus.interface import Bus
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.core.context import preserved
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder, Recorder

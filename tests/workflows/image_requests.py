@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from kilonova.compute.servers import snapshot, volume_backed_snapshot
+from kilonova.compute.servers import snapshot
 from kilonova.compute.servers.lookup import find
+from kilonova.compute.servers.storage import volume_backed_snapshot
 from kilonova.core.context import preserved
 from tests.workflows.cloud import Cloud
 from tests.workflows.scenarios import _request

@@ -10,9 +10,9 @@ import msgspec
 import sqlalchemy as sa
 
 from kilonova.compute.accelerators import get_profile_name
-from kilonova.compute.servers import volume_backed_snapshot
-from kilonova.compute.servers.block_device_volumes import DEVICE_METADATA_KEY
 from kilonova.compute.servers.migration_setup import Move
+from kilonova.compute.servers.storage import volume_backed_snapshot
+from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADATA_KEY
 from kilonova.core import json, states
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.db import api_schema, cell_schema

@@ -19,7 +19,7 @@ from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError
-from kilonova.db.queries.journal import Journal
+from kilonova.db.queries.workflows.journal import Journal
 from tests.workflows.checkpoint import Checkpoint, restore, save
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Change, Faults

@@ -8,15 +8,17 @@ from typing import Any, Final
 
 from kilonova.compute import assisted_snapshots, flavors, server_groups
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
-from kilonova.compute.servers import external_events, interfaces, shares, volume_attachments
+from kilonova.compute.servers import external_events
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.change_password import change as change_guest_password
 from kilonova.compute.servers.create import CreateRequest, create
 from kilonova.compute.servers.delete import delete
 from kilonova.compute.servers.lookup import ServerNotFound, find
+from kilonova.compute.servers.network import interfaces
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
 from kilonova.compute.servers.rescue import rescue as start_rescue
 from kilonova.compute.servers.restore import restore as start_restore
+from kilonova.compute.servers.storage import shares, volume_attachments
 from kilonova.core import ids
 from kilonova.core.context import Context, from_message, preserved
 from kilonova.core.errors import KilonovaError

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.compute.servers import block_device_volumes
+from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import build_requests, servers
 from kilonova.workflows.create import boot as booting

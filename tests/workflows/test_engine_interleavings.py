@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from kilonova.bus import calls
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
-from kilonova.db.queries import journal_statements
+from kilonova.db.queries.workflows import journal_statements
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from tests.workflows.harness import (

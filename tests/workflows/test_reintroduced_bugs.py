@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, volume_attachments
+from kilonova.compute.servers import actions
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.actions import ACTIONS, Action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.servers.volume_attachments import VolumeParams
+from kilonova.compute.servers.storage import volume_attachments
+from kilonova.compute.servers.storage.volume_attachments import VolumeParams
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice

@@ -13,9 +13,9 @@ from kilonova.bus.in_process import LocalBus
 from kilonova.core.context import Context, preserved
 from kilonova.core.errors import NotFound, Unavailable
 from kilonova.db import cell_schema
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.context import AgentAddress

@@ -7,14 +7,14 @@ from typing import Any, Final
 from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.clients.network import NoMoreFixedIps
-from kilonova.compute.servers import interfaces
-from kilonova.compute.servers.boot_networks import (
+from kilonova.compute.servers.network import interfaces
+from kilonova.compute.servers.network.boot_networks import (
     EXTERNAL_RULE,
     AddressInUse,
     NetworkAmbiguous,
     RequestedNetworkNotFound,
 )
-from kilonova.compute.servers.interfaces import Interface, InterfaceRequest
+from kilonova.compute.servers.network.interfaces import Interface, InterfaceRequest
 from kilonova.http.fields import IP, TAG, UUID, Arr, Field, Obj, Query, wrap
 from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXT, TEXT_OR_NONE, whole

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
-from kilonova.compute.servers import security_groups
+from kilonova.compute.servers.network import security_groups
 from kilonova.http.fields import Arr, Query, wrap
 from kilonova.http.operation import Op
 from kilonova.http.response_types import NUMBER_OR_NONE, OBJECT, TEXT, TEXT_OR_NONE, whole

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_metadata import find_server
-from kilonova.compute.servers import shares
+from kilonova.compute.servers.storage import shares
 from kilonova.http.fields import UUID, Arr, Field, Obj, Query, Str, wrap
 from kilonova.http.operation import Op
 from kilonova.http.views import ABSENT, Out, View, attr

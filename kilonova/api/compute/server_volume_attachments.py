@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
-from kilonova.compute.servers import volume_attachments, volume_swap
-from kilonova.compute.servers.volume_attachments import VolumeAttachmentNotFound
+from kilonova.compute.servers.storage import volume_attachments, volume_swap
+from kilonova.compute.servers.storage.volume_attachments import VolumeAttachmentNotFound
 from kilonova.core.server import BlockDevice
 from kilonova.http.fields import BOOL, DEVICE, NONNEG, TAG, UUID, Arr, Field, Obj, Param, Query, wrap
 from kilonova.http.operation import Op, Response

@@ -10,7 +10,7 @@ import msgspec
 from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import move_batches, rebalance, rebalance_plan
 from kilonova.compute.rebalance_plan import RebalanceRequest
-from kilonova.conf.rebalance import MAX_MOVES, MAX_PARALLEL
+from kilonova.conf.groups.rebalance import MAX_MOVES, MAX_PARALLEL
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
 from kilonova.http.fields import Enum, Field, Int, Obj, Param, Query, Str, wrap

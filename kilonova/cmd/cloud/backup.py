@@ -120,7 +120,7 @@ def back_up(source: Path, target: Path, *, files_only: bool = False) -> BackupCo
 def _list_external_databases(source: Path) -> list[str]:
     """Return the names of the cloud's databases that are not SQLite files in the state directory."""
     from kilonova.conf.database_urls import CELL0_FILE, FILES
-    from kilonova.conf.embedded import SERVICES
+    from kilonova.conf.groups.embedded import SERVICES
 
     names = sorted({*FILES.values(), CELL0_FILE, *SERVICES})
     return [name for name in names if not (source / "databases" / f"{name}.db").exists()]

@@ -52,11 +52,11 @@ from kilonova.http.server.sockets import get_systemd_port
 if TYPE_CHECKING:
     from kilonova.conf.cloud_file import CloudFile
     from kilonova.conf.twin import Twin
-    from kilonova.wiring import Cloud
+    from kilonova.wiring.process_components import Cloud
 
 _started = clock.monotonic()
 _FILE_LOGGERS = ("kilonova.conf.review", "kilonova.core.log", "kilonova.http.policy_files")
-_START_LOGGERS = ("kilonova.agent.provider_config", "kilonova.wiring.standalone.all_in_one")
+_START_LOGGERS = ("kilonova.agent.provider_config", "kilonova.all_in_one.assembly")
 _MIN_OPEN_FILES = 256
 """An idle cloud has 80 open files, mostly databases. Client connections may use half of the limit."""
 
@@ -230,7 +230,7 @@ def _try_files(
     twin: Twin | None = None,
 ) -> None:
     """Start a temporary cloud with the user's files, so that a mistake in them leaves the real cloud untouched."""
-    from kilonova.wiring.standalone.up_process import try_settings
+    from kilonova.all_in_one.up_process import try_settings
 
     stored = {} if arguments.fresh else state_dir.read_stored_state(path)
     use_qemu = stored.get("guests", arguments.guests) == QEMU
@@ -344,9 +344,9 @@ def _translate_start_errors(settings: AllInOneSettings) -> Iterator[None]:
 
 def _build(settings: AllInOneSettings) -> Cloud:
     """Assemble the cloud without starting it."""
-    from kilonova import wiring
+    from kilonova.all_in_one.up_process import all_in_one
 
-    return wiring.all_in_one(settings)
+    return all_in_one(settings)
 
 
 def _choose_options(

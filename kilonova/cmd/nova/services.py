@@ -20,7 +20,7 @@ from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
     from kilonova.conf.review import Review
-    from kilonova.wiring import Cloud
+    from kilonova.wiring.process_components import Cloud
 
 LOG = logging.getLogger(__name__)
 

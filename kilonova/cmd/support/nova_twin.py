@@ -21,9 +21,9 @@ from kilonova.core import errors
 
 if TYPE_CHECKING:
     from kilonova.conf.twin import Twin
-    from kilonova.operate.nova.problems import Report
-    from kilonova.operate.twin.builder import Sources
-    from kilonova.operate.twin.options import CarriedOptions
+    from kilonova.takeover.problems import Report
+    from kilonova.takeover.twin.builder import Sources
+    from kilonova.takeover.twin.options import CarriedOptions
 
 Trial = Callable[[Path, "Twin"], None]
 """Starts a temporary cloud with a twin's configuration file, and raises what the real start would."""
@@ -94,7 +94,7 @@ def create(arguments: argparse.Namespace, path: Path, try_options: Trial) -> tup
     """
     import msgspec
 
-    from kilonova.operate.twin import builder
+    from kilonova.takeover.twin import builder
 
     sources, options = _read_nova_files(arguments)
     try:
@@ -124,8 +124,8 @@ def _require_no_cloud(path: Path) -> None:
 def _read_nova_files(arguments: argparse.Namespace) -> tuple[Sources, CarriedOptions]:
     from kilonova.conf.load import load
     from kilonova.core import liveness
-    from kilonova.operate.nova.source import NovaUrls
-    from kilonova.operate.twin import builder, options
+    from kilonova.takeover.source import NovaUrls
+    from kilonova.takeover.twin import builder, options
 
     files = [path.absolute() for path in arguments.from_nova]
     overrides: dict[str, Any] = {"api_database.connection": arguments.api_database} if arguments.api_database else {}

@@ -78,7 +78,7 @@ def stop_all(path: Path, timeout: float) -> list[str]:
     count = forced = count_running(path)
     with open_namespace(path) as namespace:
         if count:
-            from kilonova.wiring.standalone.qemu_guests import shut_down
+            from kilonova.all_in_one.qemu_guests import shut_down
 
             shut_down(namespace, state_dir.read_stored_state(path)["hosts"], timeout)
             forced = count_running(path)

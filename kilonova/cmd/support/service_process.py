@@ -19,8 +19,8 @@ from kilonova.core.concurrency import threads
 
 if TYPE_CHECKING:
     from kilonova.conf.review import Review
-    from kilonova.wiring import Cloud
     from kilonova.wiring.monitoring import MonitoringPort
+    from kilonova.wiring.process_components import Cloud
 
 LOG = logging.getLogger(__name__)
 

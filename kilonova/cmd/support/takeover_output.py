@@ -11,7 +11,7 @@ from kilonova.core.escaping import to_printable
 from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
-    from kilonova.operate.nova.problems import Obstacle, Report
+    from kilonova.takeover.problems import Obstacle, Report
 
 
 def print_report(report: Report, form: str, conclusion: str) -> None:

@@ -12,8 +12,8 @@ from kilonova.cmd.takeover import deployments, import_nova
 from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
-    from kilonova.operate.nova.api_reader import ApiReader
-    from kilonova.operate.nova.comparison import Result
+    from kilonova.takeover.api_reader import ApiReader
+    from kilonova.takeover.comparison import Result
 
 _MAX_SHOWN: Final = 200
 
@@ -33,7 +33,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Compare, and print the differences. Returns 1 if one is unexplained."""
-    from kilonova.operate.nova.comparison import Comparison
+    from kilonova.takeover.comparison import Comparison
     from kilonova.wiring.service_users import ServiceUsers
 
     nova, ours = deployments.load(arguments.config_file), deployments.load(arguments.into)
@@ -48,7 +48,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _create_reader(urls: list[str], ours: Any, conf: Any) -> ApiReader:
     from kilonova.clients.rest import RestClient
-    from kilonova.operate.nova.api_reader import ApiReader
+    from kilonova.takeover.api_reader import ApiReader
     from kilonova.wiring.service_users import ServiceUsers
 
     users = ServiceUsers(ours)

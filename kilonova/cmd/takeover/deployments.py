@@ -14,7 +14,7 @@ from kilonova.cmd.support.service_process import BadConfiguration
 
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
-    from kilonova.operate.nova.interfaces import NeutronCache
+    from kilonova.takeover.interfaces import NeutronCache
 
 
 def add_files(parser: argparse.ArgumentParser, name: str, what: str, *, required: bool = True) -> None:
@@ -42,9 +42,9 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
     """Open Kilonova's API database and cells. Raises BadConfiguration, and the errors of databases and schemas."""
     from kilonova.conf import database_urls
     from kilonova.db.schema_sync import require_api
-    from kilonova.operate.nova.releases import API_REVISION
     from kilonova.sql import connectivity
     from kilonova.sql.migrate import DatabaseNewer
+    from kilonova.takeover.releases import API_REVISION
 
     if not conf.api_database.connection:
         raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
@@ -67,7 +67,7 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
 def connect_neutron(conf: Any) -> NeutronCache:
     """Return Neutron as Kilonova's service user sees it. Raises CredentialsUnusable."""
     from kilonova.clients.network import HttpNetwork
-    from kilonova.operate.nova.interfaces import NeutronCache
+    from kilonova.takeover.interfaces import NeutronCache
     from kilonova.wiring.service_users import ServiceUsers
 
     return NeutronCache(HttpNetwork(ServiceUsers(conf).create_client("neutron")))
@@ -84,7 +84,7 @@ def add_placement_option(parser: argparse.ArgumentParser, what: str) -> None:
 
 def require_placement_choice(arguments: argparse.Namespace, cells: Cells) -> None:
     """Raise BadConfiguration if Placement was imported, and the command line does not say what becomes of it."""
-    from kilonova.operate.nova import records
+    from kilonova.takeover import records
 
     if records.read_fact(cells.api, records.PLACEMENT) and not (arguments.placement or arguments.keep_placement):
         raise BadConfiguration(

@@ -41,7 +41,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _cancel(arguments: argparse.Namespace) -> int:
-    from kilonova.operate.nova import exporter
+    from kilonova.takeover import exporter
 
     with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
         exporter.cancel(cells.api)
@@ -53,8 +53,8 @@ def _cancel(arguments: argparse.Namespace) -> int:
 
 
 def _export(arguments: argparse.Namespace) -> int:
-    from kilonova.operate.nova import exporter
-    from kilonova.operate.nova.source import NovaUrls
+    from kilonova.takeover import exporter
+    from kilonova.takeover.source import NovaUrls
 
     if arguments.dry_run and arguments.force:
         raise BadConfiguration("--dry-run writes nothing, so it excludes --force.")

@@ -13,7 +13,7 @@ from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.cmd.takeover import deployments, import_nova
 
 if TYPE_CHECKING:
-    from kilonova.operate.nova.problems import Obstacle
+    from kilonova.takeover.problems import Obstacle
     from kilonova.virt.libvirt.nova.inspection import HostObstacle
 
 
@@ -31,8 +31,8 @@ def configure_release(parser: argparse.ArgumentParser) -> None:
 
 def check(arguments: argparse.Namespace) -> int:
     """Inspect the host, and print what keeps an agent from adopting it."""
-    from kilonova.operate.nova.problems import Report
     from kilonova.operate.settings_check import review_files
+    from kilonova.takeover.problems import Report
     from kilonova.virt.libvirt.nova import inspection
     from kilonova.wiring import libvirt_host
 
@@ -54,7 +54,7 @@ def check(arguments: argparse.Namespace) -> int:
 
 def release(arguments: argparse.Namespace) -> int:
     """Give the host back to nova-compute, unless something stands in the way."""
-    from kilonova.operate.nova.problems import Report
+    from kilonova.takeover.problems import Report
     from kilonova.wiring import libvirt_host
 
     report = Report()
@@ -71,6 +71,6 @@ def release(arguments: argparse.Namespace) -> int:
 
 
 def _convert(found: Iterable[HostObstacle]) -> list[Obstacle]:
-    from kilonova.operate.nova.problems import Obstacle
+    from kilonova.takeover.problems import Obstacle
 
     return [Obstacle(*row) for row in found]

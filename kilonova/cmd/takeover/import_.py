@@ -41,7 +41,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _show_status(arguments: argparse.Namespace) -> int:
     from kilonova.core.escaping import to_printable
     from kilonova.db.queries import takeover
-    from kilonova.operate.nova import last_pass, records
+    from kilonova.takeover import last_pass, records
 
     with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
         phase = takeover.get_phase(cells.api)
@@ -58,7 +58,7 @@ def _show_status(arguments: argparse.Namespace) -> int:
 
 
 def _finish(arguments: argparse.Namespace) -> int:
-    from kilonova.operate.nova import last_pass
+    from kilonova.takeover import last_pass
 
     with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
         last_pass.finish(cells, without_hosts=arguments.without_hosts)

@@ -15,8 +15,8 @@ from kilonova.cmd.takeover import deployments
 
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
-    from kilonova.operate.nova.problems import Obstacle, Report
-    from kilonova.operate.nova.source import NovaUrls
+    from kilonova.takeover.problems import Obstacle, Report
+    from kilonova.takeover.source import NovaUrls
 
 _CONTROL_PLANE: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
 _MUST_AGREE: Final = ("DEFAULT.instance_name_template", "api.dhcp_domain", "neutron.metadata_proxy_shared_secret")
@@ -73,7 +73,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _record_placement(arguments: argparse.Namespace, cells: Cells) -> None:
-    from kilonova.operate.nova import records
+    from kilonova.takeover import records
 
     with cells.api.write() as connection:
         records.write_fact(connection, records.PLACEMENT, bool(arguments.placement))
@@ -100,7 +100,7 @@ class Copier:
 
     @property
     def urls(self) -> NovaUrls:
-        from kilonova.operate.nova.source import NovaUrls
+        from kilonova.takeover.source import NovaUrls
 
         cells = nova_options.get_cell_urls(self.arguments)
         return NovaUrls.from_conf(self.nova, cells, use_mappings=self.arguments.use_cell_mappings or not cells)
@@ -108,7 +108,7 @@ class Copier:
     def check(self) -> Report:
         """Report what a pass would do."""
         from kilonova.compute import settings
-        from kilonova.operate.nova import importer, source
+        from kilonova.takeover import importer, source
 
         with source.open_source(self.urls) as opened:
             aliases = settings.from_conf(self.ours).pci_aliases
@@ -119,8 +119,8 @@ class Copier:
         """Run a pass. Raises TakeoverRefused, and the errors of the databases and of Neutron."""
         from kilonova.cells.cell_urls import ConfiguredUrls
         from kilonova.compute import settings
-        from kilonova.operate.nova import importer, source, target
         from kilonova.sql.connectivity import translate_errors
+        from kilonova.takeover import importer, source, target
 
         ours, theirs = (ConfiguredUrls(conf.database.connection, conf.transport_url) for conf in (self.ours, self.nova))
         neutron, aliases = deployments.connect_neutron(self.ours), settings.from_conf(self.ours).pci_aliases
@@ -131,8 +131,8 @@ class Copier:
 
     def switch(self, cells: Cells) -> Report:
         """Run the last pass, and switch unless something stands in the way."""
-        from kilonova.operate.nova import last_pass, source
-        from kilonova.operate.nova.activity import ActivityWatch
+        from kilonova.takeover import last_pass, source
+        from kilonova.takeover.activity import ActivityWatch
         from kilonova.wiring.service_users import ServiceUsers
 
         with source.open_source(urls := self.urls) as opened:
@@ -159,7 +159,7 @@ class Copier:
         return report
 
     def _compare_options(self) -> Iterator[Obstacle]:
-        from kilonova.operate.nova.problems import Obstacle
+        from kilonova.takeover.problems import Obstacle
 
         for key in _MUST_AGREE:
             group, _, name = key.partition(".")
@@ -171,9 +171,9 @@ class Copier:
 
     def _copy_placement(self, files: Sequence[Path], report: Report, *, dry_run: bool) -> None:
         from kilonova.conf import database_urls
-        from kilonova.operate.nova.problems import Obstacle
         from kilonova.operate.placement import importer
         from kilonova.placement.store.claims import IncompleteConsumer
+        from kilonova.takeover.problems import Obstacle
 
         theirs, _ = deployments.get_placement_urls(files)
         conf = deployments.load(files[1:], "placement")
@@ -203,6 +203,6 @@ class Copier:
 
 def describe_errors(errors: list[str]) -> list[Obstacle]:
     """Return an obstacle for each option with which a process would not start. Its text has the remedy."""
-    from kilonova.operate.nova.problems import Obstacle
+    from kilonova.takeover.problems import Obstacle
 
     return [Obstacle("option", text, "") for text in errors]

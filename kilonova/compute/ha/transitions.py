@@ -15,11 +15,12 @@ from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.notifications import resources
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.db.queries import host_recoveries, journal, move_batches, services
+from kilonova.db.queries import host_recoveries, move_batches, services
 from kilonova.db.queries.host_recoveries import EVACUATING, Event, Recovery
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.move_batches import RECOVERY, Batch, Member
-from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.sql.connection import Connection
 
 LOG = logging.getLogger(__name__)

@@ -26,9 +26,10 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import actions as records
-from kilonova.db.queries import journal, journal_statements, servers
-from kilonova.db.queries.journal_statements import JournalTables
-from kilonova.db.queries.new_workflow import NO_PARAMS, ActionRecord, NewWorkflow
+from kilonova.db.queries import servers
+from kilonova.db.queries.workflows import journal, journal_statements
+from kilonova.db.queries.workflows.journal_statements import JournalTables
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS, ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 
 

@@ -19,19 +19,13 @@ from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.flavors import get_for_boot as flavor_for_boot
 from kilonova.compute.keypairs import get_for_boot as key_for_boot
 from kilonova.compute.notifications import resources
-from kilonova.compute.servers import (
-    block_device_volumes,
-    boot_devices,
-    boot_networks,
-    boot_volumes,
-    flavor_image_validation,
-    requested_destination,
-    unique_names,
-)
-from kilonova.compute.servers.boot_devices import BootDevices
+from kilonova.compute.servers import flavor_image_validation, requested_destination, unique_names
 from kilonova.compute.servers.group_membership import join, resolve_group_hint
 from kilonova.compute.servers.key_access import choose_certificates, has_tpm, is_signed
 from kilonova.compute.servers.names import derive_hostname, format_numbered_name
+from kilonova.compute.servers.network import boot_networks
+from kilonova.compute.servers.storage import block_device_volumes, boot_devices, boot_volumes
+from kilonova.compute.servers.storage.boot_devices import BootDevices
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
@@ -40,8 +34,8 @@ from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import OWNER_PROJECT_NAME, OWNER_USER_NAME, STRICT_HARDWARE, BlockDevice, Server, ServerExtra
 from kilonova.db.queries import build_requests as request_queries
-from kilonova.db.queries import journal
-from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import ActionRecord, NewWorkflow
 
 _MAX_SERVERS_PER_REQUEST = 1000
 

@@ -15,9 +15,10 @@ from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.notifications import server_changes
-from kilonova.compute.servers import actions, boot_volumes
+from kilonova.compute.servers import actions
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find, require_cell
+from kilonova.compute.servers.storage import boot_volumes
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server

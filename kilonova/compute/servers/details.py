@@ -10,7 +10,7 @@ from typing import Any
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.servers.port_ownership import is_attached
+from kilonova.compute.servers.network.port_ownership import is_attached
 from kilonova.core import clock, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError

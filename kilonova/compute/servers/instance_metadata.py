@@ -12,8 +12,10 @@ from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.servers import details, lookup, port_ownership, shares
+from kilonova.compute.servers import details, lookup
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
+from kilonova.compute.servers.network import port_ownership
+from kilonova.compute.servers.storage import shares
 from kilonova.core import ids
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, Invalid, NotFound

@@ -14,7 +14,7 @@ from kilonova.compute.servers.password_encryption import PasswordUnreadable
 from kilonova.core import json
 from kilonova.core.server import Server
 from kilonova.db.queries import block_devices, servers
-from kilonova.db.queries.new_workflow import ActionRecord
+from kilonova.db.queries.workflows.new_workflow import ActionRecord
 
 
 def has_tpm(extra_specs: Mapping[str, Any], image_properties: Mapping[str, Any]) -> bool:

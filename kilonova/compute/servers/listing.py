@@ -22,9 +22,10 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.regex import compile_matcher
 from kilonova.core.server import Server
-from kilonova.db.queries import build_requests, flavors, server_lists, servers
-from kilonova.db.queries.server_filters import ServerFilter, matches_value
-from kilonova.db.queries.server_lists import Order
+from kilonova.db.queries import build_requests, flavors, servers
+from kilonova.db.queries.listing import server_lists
+from kilonova.db.queries.listing.server_filters import ServerFilter, matches_value
+from kilonova.db.queries.listing.server_lists import Order
 
 
 class FilterInvalid(Invalid):

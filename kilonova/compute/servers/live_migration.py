@@ -18,8 +18,9 @@ from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, Unavailable
 from kilonova.db.queries import actions as records
-from kilonova.db.queries import journal, migrations, servers
+from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.migrations import Migration
+from kilonova.db.queries.workflows import journal
 
 
 class LiveMigrationRefused(Invalid):

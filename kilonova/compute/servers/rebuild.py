@@ -15,11 +15,12 @@ import msgspec
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.keypairs import get_for_boot as key_for_boot
-from kilonova.compute.servers import actions, flavor_image_validation, lookup, unique_names, update, volume_status
+from kilonova.compute.servers import actions, flavor_image_validation, lookup, unique_names, update
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.create import CertificatesUnsupported, check_limits
 from kilonova.compute.servers.key_access import choose_certificates
 from kilonova.compute.servers.lookup import FoundServer, require_cell
+from kilonova.compute.servers.storage import volume_status
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid

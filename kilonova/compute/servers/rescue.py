@@ -10,9 +10,10 @@ from kilonova.clients.images import ImageNotFound
 from kilonova.clients.placement import ProviderNotFound
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, lookup, volume_status
+from kilonova.compute.servers import actions, lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.storage import volume_status
 from kilonova.core import ids, image_properties
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid

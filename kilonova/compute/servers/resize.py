@@ -27,7 +27,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, migrations, servers
 from kilonova.db.queries.migrations import Migration
-from kilonova.db.queries.new_workflow import NO_PARAMS, NoParams
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS, NoParams
 from kilonova.sql.connection import Connection
 
 _POWER_STATES_OF_USERS: Final = {states.PAUSED: states.POWER_PAUSED, states.SUSPENDED: states.POWER_SUSPENDED}

@@ -9,7 +9,7 @@ from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests
-from kilonova.db.queries.new_workflow import NO_PARAMS
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS
 
 
 def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:

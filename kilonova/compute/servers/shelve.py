@@ -10,17 +10,11 @@ import msgspec
 from kilonova.compute import hosts, quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.servers import (
-    actions,
-    lookup,
-    migration_setup,
-    requested_destination,
-    volume_attachments,
-    volume_zones,
-)
+from kilonova.compute.servers import actions, lookup, migration_setup, requested_destination
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.migration_setup import Move
+from kilonova.compute.servers.storage import volume_attachments, volume_zones
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import server_names
+from kilonova.db.queries.listing import server_names
 from kilonova.sql.connection import Connection
 
 PROJECT, GLOBAL = "project", "global"

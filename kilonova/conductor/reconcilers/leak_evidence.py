@@ -10,8 +10,9 @@ from collections.abc import Collection
 
 from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.db.queries import build_requests, journal_history, leak_evidence, servers
+from kilonova.db.queries import build_requests, leak_evidence, servers
 from kilonova.db.queries.leak_evidence import JournalEntry
+from kilonova.db.queries.workflows import journal_history
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.moves.scheduling import SCHEDULE
 from kilonova.workflows.steps import unreleased_resources

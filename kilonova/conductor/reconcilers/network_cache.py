@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from kilonova.bus.calls import Event
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import network_info
+from kilonova.compute.servers.network import network_info
 from kilonova.core.errors import KilonovaError
 
 LOG = logging.getLogger(__name__)

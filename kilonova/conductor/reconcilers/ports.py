@@ -17,10 +17,10 @@ from typing import Any
 
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import network_info
-from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY
-from kilonova.compute.servers.port_binding import MIGRATING_TO, sync_bindings, unbind
-from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, Port
+from kilonova.compute.servers.network import network_info
+from kilonova.compute.servers.network.interfaces import ATTACHMENT_PROFILE_KEY
+from kilonova.compute.servers.network.port_binding import MIGRATING_TO, sync_bindings, unbind
+from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed

@@ -25,8 +25,9 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.db.queries import block_devices, build_requests, journal, reconciliation, servers
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries import block_devices, build_requests, reconciliation, servers
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 
 GRACE_S = 60.0
 _FAULT = "The request was lost before a host was found for it."

@@ -11,7 +11,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.servers.volume_attachments import VolumeParams
+from kilonova.compute.servers.storage.volume_attachments import VolumeParams
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_gone
 from kilonova.core import states

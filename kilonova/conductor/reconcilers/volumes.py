@@ -17,7 +17,7 @@ from kilonova.cells.cell_databases import Cell
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.block_device_volumes import DEVICE_METADATA_KEY
+from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADATA_KEY
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding

@@ -1,8 +1,8 @@
 """Resource requests of Neutron ports, such as minimum bandwidth, and the providers that satisfy them.
 
-The functions take one network interface of a server, as the dictionary that `compute.servers.boot_networks` builds. Its
-key `resource_request` is the Neutron port's field of that name. Its key `allocation` names the resource provider that
-supplies the resources, or one provider per request group.
+The functions take one network interface of a server, as the dictionary that `compute.servers.network.boot_networks`
+builds. Its key `resource_request` is the Neutron port's field of that name. Its key `allocation` names the resource
+provider that supplies the resources, or one provider per request group.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from kilonova.core import json
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.cell_schema import archived_rows, instance_actions, instance_actions_events, instances
-from kilonova.db.queries.journal_statements import HELD, LIVE
+from kilonova.db.queries.workflows.journal_statements import HELD, LIVE
 from kilonova.sql.connection import Connection
 
 _I, _A = instances.c, archived_rows.c

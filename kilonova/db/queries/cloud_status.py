@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from kilonova.core import json
 from kilonova.db.cell_schema import agents, compute_nodes, move_batches, services
 from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
-from kilonova.db.queries.journal_statements import HELD, LIVE, JournalTables
+from kilonova.db.queries.workflows.journal_statements import HELD, LIVE, JournalTables
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

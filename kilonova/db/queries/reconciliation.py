@@ -13,8 +13,8 @@ import sqlalchemy as sa
 
 from kilonova.core import json
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries.journal_statements import HELD, LIVE
 from kilonova.db.queries.migrations import UNDER_WAY
+from kilonova.db.queries.workflows.journal_statements import HELD, LIVE
 from kilonova.sql.connection import Connection
 
 _CHUNK = 500

@@ -15,7 +15,7 @@ from kilonova.core.errors import TryAgain
 from kilonova.core.server import Fault, Server, ServerExtra
 from kilonova.core.states import CHANGING_CELL
 from kilonova.db.cell_schema import instance_extra, instance_faults, instances, tags
-from kilonova.db.queries import server_addresses
+from kilonova.db.queries.listing import server_addresses
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from kilonova.clients.rest import RestClient
 from kilonova.core import ids
 from kilonova.db import cell_schema
-from kilonova.db.queries import journal, journal_history
+from kilonova.db.queries.workflows import journal, journal_history
 from kilonova.operate.doctor.boot_test_resources import BootTestResources, defer_interrupt
 from kilonova.operate.doctor.endpoints import format_token_roles_hint
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report, run_check

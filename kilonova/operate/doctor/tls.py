@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from kilonova.conf.service_clients import get_connection_options
+from kilonova.conf.groups.service_clients import get_connection_options
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning
 
 _CAUSE = re.compile(r"\[(?:Errno -?\d+|SSL: \w+)\] (.+?)(?: \(_ssl\.c:\d+\)|[\"']\)|$)")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from kilonova.conf.libvirt_disks import IMAGES_TYPE
+from kilonova.conf.groups.libvirt_disks import IMAGES_TYPE
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 

@@ -34,18 +34,19 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.notifications import server_changes
-from kilonova.compute.servers import block_device_volumes, boot_volumes
 from kilonova.compute.servers.actions import CREATE
 from kilonova.compute.servers.create import BootParams
+from kilonova.compute.servers.storage import block_device_volumes, boot_volumes
 from kilonova.core import clock, ids, states, tracing
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec, Selection
 from kilonova.core.server import Server
-from kilonova.db.queries import actions, block_devices, journal, servers
+from kilonova.db.queries import actions, block_devices, servers
 from kilonova.db.queries import build_requests as request_queries
-from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.workflows import failure_notifications
 from kilonova.workflows.create.build_parameters import Build

@@ -13,7 +13,7 @@ import msgspec
 from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.servers import network_info
+from kilonova.compute.servers.network import network_info
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import get_providers

@@ -8,8 +8,8 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import block_device_volumes, boot_volumes
-from kilonova.compute.servers.block_device_volumes import CREATING_STATUSES
+from kilonova.compute.servers.storage import block_device_volumes, boot_volumes
+from kilonova.compute.servers.storage.block_device_volumes import CREATING_STATUSES
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers

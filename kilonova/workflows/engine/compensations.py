@@ -15,8 +15,8 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import preserved
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import ActiveRun, Compensation
 from kilonova.workflows.engine.state_machine import Checkpoint

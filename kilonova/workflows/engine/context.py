@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 
 from kilonova.bus.interface import Bus
-from kilonova.db.queries.journal_statements import JournalTables
+from kilonova.db.queries.workflows.journal_statements import JournalTables
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.step import Failure, Run, Step, Workflow

@@ -24,9 +24,9 @@ from kilonova.core.concurrency.fair_queue import FairQueue
 from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import current, preserved
 from kilonova.core.errors import KilonovaError
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.transient_errors import log_failure, to_try_again
 from kilonova.workflows.engine import state_machine, step_runner
 from kilonova.workflows.engine.command_outbox import CommandOutbox

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import threads
-from kilonova.db.queries.journal import Journal
+from kilonova.db.queries.workflows.journal import Journal
 from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping, Sequence
 
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
 from kilonova.sql.connection import Connection
 from kilonova.sql.open_transaction import share_with_reads
 from kilonova.workflows.engine import state_machine

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kilonova.core import clock
-from kilonova.db.queries.journal import Journal
+from kilonova.db.queries.workflows.journal import Journal
 
 
 class Leases:

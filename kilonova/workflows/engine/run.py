@@ -17,8 +17,8 @@ from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
 from kilonova.core import clock, json, seeded_random
 from kilonova.core.context import Context, from_message
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries.new_workflow import ActionRecord
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows.new_workflow import ActionRecord
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
 from kilonova.workflows.engine.step import COMMAND, MOVED_TO, DeliveredEvent, Failure

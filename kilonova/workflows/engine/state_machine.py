@@ -13,7 +13,7 @@ from typing import Any, Literal
 import msgspec
 
 from kilonova.core.errors import Conflict, KilonovaError
-from kilonova.db.queries.journal import FORMAT
+from kilonova.db.queries.workflows.journal import FORMAT
 from kilonova.workflows.engine.step import NOTHING, Alternates, Failure, Step, Workflow
 from kilonova.workflows.engine.timeline import MAX_PERIODS, POLLING, Activity, Period, add_wait, shorten_failure
 

@@ -29,9 +29,9 @@ from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
-from kilonova.db.queries.journal_statements import CANCEL as CANCEL
-from kilonova.db.queries.new_workflow import ActionRecord
-from kilonova.db.queries.new_workflow import NoParams as NoParams
+from kilonova.db.queries.workflows.journal_statements import CANCEL as CANCEL
+from kilonova.db.queries.workflows.new_workflow import ActionRecord
+from kilonova.db.queries.workflows.new_workflow import NoParams as NoParams
 from kilonova.sql.connection import Connection
 
 Params = TypeVar("Params")

@@ -15,7 +15,7 @@ from typing import Any
 
 from kilonova.core import clock, seeded_random, tracing
 from kilonova.core.errors import KilonovaError, Unavailable
-from kilonova.db.queries import journal as sql
+from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.connection import Connection
 from kilonova.sql.transient_errors import to_try_again
 from kilonova.workflows.engine import state_machine

@@ -16,7 +16,8 @@ from kilonova.compute.servers.migration_setup import ChangeCell
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound, TryAgain
-from kilonova.db.queries import build_requests, cross_cell_copy, journal, servers
+from kilonova.db.queries import build_requests, cross_cell_copy, servers
+from kilonova.db.queries.workflows import journal
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
 from kilonova.workflows.engine.step_runner import Cancelled

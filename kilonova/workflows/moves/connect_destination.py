@@ -10,8 +10,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import boot_devices
-from kilonova.compute.servers.port_binding import Vif, refresh_vif_networks
+from kilonova.compute.servers.network.port_binding import Vif, refresh_vif_networks
+from kilonova.compute.servers.storage import boot_devices
 from kilonova.core.pci.ports import with_device
 from kilonova.core.server import BlockDevice, Server, ServerShare
 from kilonova.db.queries import block_devices

@@ -16,7 +16,7 @@ from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_
 from kilonova.compute import hosts
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import block_device_volumes
+from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.core import json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import get_providers

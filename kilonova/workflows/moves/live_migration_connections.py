@@ -13,9 +13,9 @@ from typing import Any, Final
 from kilonova.clients.network import BindingRefused, PortNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_binding
 from kilonova.compute.servers.actions import HostDown
-from kilonova.compute.servers.port_binding import Vif
+from kilonova.compute.servers.network import port_binding
+from kilonova.compute.servers.network.port_binding import Vif
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.move_plan import find_hypervisor_mismatch
 from kilonova.core.server import Server

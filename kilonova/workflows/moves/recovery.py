@@ -27,7 +27,7 @@ from kilonova.core.server import Server
 from kilonova.db.queries import host_recoveries, migrations, move_batches, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.move_batches import Batch, Member
-from kilonova.db.queries.new_workflow import NO_PARAMS
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     NOTHING,

@@ -15,8 +15,9 @@ from kilonova.bus.guest import Disk
 from kilonova.cells import group_hosts
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import block_device_volumes, port_binding
-from kilonova.compute.servers.port_binding import Vif
+from kilonova.compute.servers.network import port_binding
+from kilonova.compute.servers.network.port_binding import Vif
+from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.core.errors import TryAgain
 from kilonova.core.server import Server
 from kilonova.core.server_location import Location

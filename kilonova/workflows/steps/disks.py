@@ -10,7 +10,7 @@ from kilonova.bus.calls import Connector, GetConnector, host_connector
 from kilonova.bus.guest import Disk
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.block_device_volumes import (
+from kilonova.compute.servers.storage.block_device_volumes import (
     delete_created,
     detach,
     list_attachments,

@@ -9,7 +9,7 @@ import msgspec
 
 from kilonova.bus.guest import Share
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.shares import ACCESS_TYPES, ACTIVE, ERROR, INACTIVE
+from kilonova.compute.servers.storage.shares import ACCESS_TYPES, ACTIVE, ERROR, INACTIVE
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows

@@ -14,7 +14,8 @@ from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.instance_names import format_instance_name
 from kilonova.core.pci.requests import from_json
 from kilonova.core.server import DISK_POOL, OWNER_PROJECT_NAME, OWNER_USER_NAME, BlockDevice, Server, ServerExtra
-from kilonova.db.queries import block_devices, journal, servers
+from kilonova.db.queries import block_devices, servers
+from kilonova.db.queries.workflows import journal
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import AnyRun, Parked
 from kilonova.workflows.steps import accelerators, disks, guest_shares, ports

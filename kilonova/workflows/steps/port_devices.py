@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import agent_rpc, port_devices
+from kilonova.compute.servers import agent_rpc
+from kilonova.compute.servers.network import port_devices
 from kilonova.core.errors import Unavailable
 from kilonova.core.pci.ports import Profile
 from kilonova.core.scheduling.request_spec import Selection

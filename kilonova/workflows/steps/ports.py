@@ -1,10 +1,10 @@
 """Creates, binds, unbinds and deletes the ports of a server. All functions are idempotent.
 
 A port that was created for a server has the server's uuid in its binding profile, which only services can write
-(`compute.servers.port_ownership.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network. Other ports
-that only name the server as their device are ignored.
+(`compute.servers.network.port_ownership.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network.
+Other ports that only name the server as their device are ignored.
 
-The server's row describes each port as a vif (`compute.servers.port_binding`).
+The server's row describes each port as a vif (`compute.servers.network.port_binding`).
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_binding, port_dns
-from kilonova.compute.servers.port_binding import Vif
-from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, is_created_for
+from kilonova.compute.servers.network import port_binding, port_dns
+from kilonova.compute.servers.network.port_binding import Vif
+from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY, is_created_for
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.pci.ports import get_device

@@ -12,8 +12,8 @@ from typing import Any
 
 from kilonova.bus.calls import Event, Events, WakeWorkflow, deliver_events, wake_workflow
 from kilonova.core.errors import Unavailable
-from kilonova.db.queries import journal as sql
 from kilonova.db.queries import servers
+from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     CANCEL,

@@ -14,7 +14,7 @@ from typing import Final
 from kilonova.clients.rest import EndpointNotFound, RemoteInvalid
 from kilonova.clients.shares import ShareNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.shares import ACCESS_TYPES, DETACHING
+from kilonova.compute.servers.storage.shares import ACCESS_TYPES, DETACHING
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.core.server import ServerShare

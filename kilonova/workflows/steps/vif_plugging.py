@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.port_binding import Vif, is_ready
+from kilonova.compute.servers.network.port_binding import Vif, is_ready
 from kilonova.core.errors import KilonovaError
 from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked, StepFunction
 

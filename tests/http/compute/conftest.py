@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
-from kilonova.wiring import Cloud, all_in_one
+from kilonova.wiring.process_components import Cloud
 from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
 
 

@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from kilonova.all_in_one import assembly as standalone_all_in_one
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.compute.api_context import ApiContext
 from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import json
@@ -16,8 +18,6 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
-from kilonova.wiring import all_in_one
-from kilonova.wiring.standalone import all_in_one as standalone_all_in_one
 from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
 from tests.support.api_client import Response
 

@@ -110,7 +110,7 @@ def test_one_project_cannot_take_all_ports_on_the_loopback(
 
 def test_a_simulated_cloud_does_not_import_the_data_plane() -> None:
     program = (
-        "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up_process; "
+        "import sys, kilonova.cmd.cloud.up, kilonova.all_in_one.up_process; "
         "sys.exit('kilonova.embedded.network.dataplane' in sys.modules)"
     )
     subprocess.run([sys.executable, "-c", program], check=True)

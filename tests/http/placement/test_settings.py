@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from kilonova.conf import placement_api
+from kilonova.conf.groups import placement_api
 from kilonova.core import ids
 from kilonova.placement.app import make_app
 from kilonova.placement.placement_context import PlacementSettings, load_settings

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.cmd.main import main
 from kilonova.compute import cloud_overview
 from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys, service_reads, session_cookie, static_files
-from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login, remove
 from tests.scenario.running_cloud import settings
 from tests.support.api_client import Response

@@ -38,10 +38,7 @@ class Cloud:
         self.server.shutdown()
         self.where.write_text("cleanly")
 
-sys.modules["kilonova.wiring"] = wiring = types.ModuleType("kilonova.wiring")
-wiring.all_in_one = Cloud
-import kilonova
-kilonova.wiring = wiring
+sys.modules["kilonova.all_in_one.up_process"] = types.SimpleNamespace(all_in_one=Cloud)
 from kilonova.cmd.main import script
 script()
 """

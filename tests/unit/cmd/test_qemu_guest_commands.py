@@ -95,6 +95,6 @@ def test_the_user_follows_from_the_image(image: dict[str, str], user: str) -> No
 
 
 def test_a_simulated_cloud_imports_nothing_for_qemu_guests() -> None:
-    code = "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up_process; print(*sys.modules)"
+    code = "import sys, kilonova.cmd.cloud.up, kilonova.all_in_one.up_process; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert [name for name in loaded if name.startswith(("kilonova.rootless", "kilonova.virt.libvirt"))] == []

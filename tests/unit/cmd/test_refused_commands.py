@@ -128,7 +128,7 @@ def test_a_cloud_that_cannot_be_built_says_what_is_missing(
     def lacking(_settings: object) -> None:
         raise MemoryError
 
-    monkeypatch.setattr("kilonova.wiring.all_in_one", lacking)
+    monkeypatch.setattr("kilonova.all_in_one.up_process.all_in_one", lacking)
     assert "cannot start: the system is out of memory" in refusal(capsys, command)
 
 

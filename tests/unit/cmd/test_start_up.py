@@ -11,7 +11,7 @@ import pytest
 UP_WITH_A_FAILING_THREAD = """
 from kilonova.agent import periodic
 from kilonova.cmd.main import script
-from kilonova.wiring.standalone import all_in_one
+from kilonova.all_in_one import all_in_one
 all_in_one._READY_TIMEOUT = 3600
 periodic.PeriodicTasks._loop = lambda self, thread: 1 / (thread != "agent-timetable")
 script()

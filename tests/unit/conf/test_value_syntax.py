@@ -10,6 +10,7 @@ import pytest
 
 from kilonova.agent.hardware import build_topology
 from kilonova.agent.settings import AgentSettings
+from kilonova.all_in_one import assembly as all_in_one
 from kilonova.cmd.cloud.up import _format_notices
 from kilonova.cmd.main import main
 from kilonova.conf.applications import DECLARED
@@ -18,7 +19,6 @@ from kilonova.conf.review import review
 from kilonova.conf.value_syntax import SYNTAXES, find_syntax
 from kilonova.virt.host import HostState
 from kilonova.virt.simulated.hardware import Hardware, build_cells
-from kilonova.wiring.standalone import all_in_one
 
 NUMA = "\n[simulated]\nnuma_cells = 1\nhugepages = 2048:512\npci_devices = gpu:1"
 LIBVIRT = "\n[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver"

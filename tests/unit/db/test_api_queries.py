@@ -15,7 +15,6 @@ from kilonova.db.queries import (
     aggregates,
     build_requests,
     flavors,
-    journal,
     quota_usage,
     quotas,
     reconciliation,
@@ -24,8 +23,9 @@ from kilonova.db.queries import (
 )
 from kilonova.db.queries.build_requests import BuildRequest
 from kilonova.db.queries.flavors import FlavorFilter
-from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.db.queries.quota_usage import Usage
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import server
 

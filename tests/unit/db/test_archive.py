@@ -11,8 +11,9 @@ from kilonova.core.context import Context
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db import cell_schema
 from kilonova.db.cell_schema import archived_rows, instances, share_mapping
-from kilonova.db.queries import actions, archive, journal, servers
-from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
+from kilonova.db.queries import actions, archive, servers
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import server
 

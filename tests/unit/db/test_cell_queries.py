@@ -8,8 +8,9 @@ from kilonova.core import clock, ids
 from kilonova.core.context import service_context
 from kilonova.core.server import BlockDevice, ServerExtra
 from kilonova.db.cell_schema import migrations
-from kilonova.db.queries import actions, block_devices, host_workload, hosts, journal, reconciliation, servers
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries import actions, block_devices, host_workload, hosts, reconciliation, servers
+from kilonova.db.queries.workflows import journal
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import nodes, server
 

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import pytest
 import sqlalchemy as sa
 
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

@@ -15,9 +15,9 @@ from kilonova.compute.servers import listing
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.cell_schema import instance_addresses, instances, tags
-from kilonova.db.queries import server_lists, server_search
-from kilonova.db.queries.server_filters import ServerFilter
-from kilonova.db.queries.server_lists import Order
+from kilonova.db.queries.listing import server_lists, server_search
+from kilonova.db.queries.listing.server_filters import ServerFilter
+from kilonova.db.queries.listing.server_lists import Order
 from kilonova.db.queries.servers import FIELDS
 from kilonova.sql.engine import Database
 from tests.databases import DatabasePool

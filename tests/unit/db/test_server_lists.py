@@ -12,9 +12,10 @@ import pytest
 
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.cell_schema.server_indexes import INDEXED
-from kilonova.db.queries import server_lists, server_search, servers
-from kilonova.db.queries.server_filters import ServerFilter
-from kilonova.db.queries.server_lists import Order
+from kilonova.db.queries import servers
+from kilonova.db.queries.listing import server_lists, server_search
+from kilonova.db.queries.listing.server_filters import ServerFilter
+from kilonova.db.queries.listing.server_lists import Order
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import server
 

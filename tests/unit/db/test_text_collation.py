@@ -9,9 +9,10 @@ import msgspec
 
 from kilonova.core import clock
 from kilonova.core.server import Server, ServerExtra
-from kilonova.db.queries import flavors, keypairs, server_lists, servers
-from kilonova.db.queries.server_filters import ServerFilter
-from kilonova.db.queries.server_lists import Order
+from kilonova.db.queries import flavors, keypairs, servers
+from kilonova.db.queries.listing import server_lists
+from kilonova.db.queries.listing.server_filters import ServerFilter
+from kilonova.db.queries.listing.server_lists import Order
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import server
 

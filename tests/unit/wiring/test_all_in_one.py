@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from kilonova.all_in_one.databases import DirectoryUnusable, DiskFull
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.conf.load import ConfigError, load
 from kilonova.http.noauth import NoAuthAddressInvalid
 from kilonova.sql.connectivity import DatabaseUnreachable
-from kilonova.wiring import all_in_one
 from kilonova.wiring.placement import create_placement_service
-from kilonova.wiring.standalone.databases import DirectoryUnusable, DiskFull
 from tests.scenario.running_cloud import settings
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
-from kilonova.wiring import all_in_one
 from tests.scenario.running_cloud import settings
 from tests.unit.core.metric_values import read_samples
 

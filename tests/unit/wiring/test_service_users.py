@@ -9,8 +9,8 @@ import pytest
 from kilonova.clients.auth import CredentialsUnusable
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.support import certificate_generation
+from kilonova.conf.groups.service_clients import get_connection_options
 from kilonova.conf.load import load
-from kilonova.conf.service_clients import get_connection_options
 from kilonova.core import json
 from kilonova.wiring.service_users import ServiceUsers
 from tests.unit.http.fake_keystone import token

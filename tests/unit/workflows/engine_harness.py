@@ -7,7 +7,7 @@ from typing import Any
 
 from kilonova.bus.calls import Event
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import journal as sql
+from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Done, Failure, Parked, Run, Step, Workflow

@@ -10,7 +10,7 @@ import pytest
 from kilonova.bus import calls, guest_commands
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import TryAgain
-from kilonova.db.queries import journal as sql
+from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine

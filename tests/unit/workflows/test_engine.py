@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from kilonova.core.context import Context, current, preserved
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Run, Step
 from kilonova.workflows.steps.preempt import wait_for_cancelled
 from tests.unit.workflows.engine_harness import EngineHarness, Seen, steps, traced_function, waiting

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from kilonova.compute.servers.interfaces import AttachInterface
-from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
+from kilonova.compute.servers.network.interfaces import AttachInterface
+from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY
 from kilonova.core.scheduling.port_resources import get_request_groups, with_allocation
 from kilonova.workflows import interfaces
 from kilonova.workflows.steps import ports

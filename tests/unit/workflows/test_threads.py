@@ -13,9 +13,9 @@ import pytest
 from kilonova.bus.calls import Event, Events, WakeWorkflow, deliver_events, wake_workflow
 from kilonova.bus.in_process import LocalBus
 from kilonova.conductor.service import Conductor
-from kilonova.db.queries import journal as sql
-from kilonova.db.queries import journal_statements
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.workflows import journal as sql
+from kilonova.db.queries.workflows import journal_statements
+from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import AgentAddress, NullRecorder
 from kilonova.workflows.engine.engine import Engine

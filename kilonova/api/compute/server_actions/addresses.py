@@ -6,8 +6,8 @@ from typing import Final
 
 from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
-from kilonova.compute.servers import addresses
 from kilonova.compute.servers.actions import ServerLocked
+from kilonova.compute.servers.network import addresses
 from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import IP, Any_, Field, Obj, Raw
 from kilonova.http.operation import Op

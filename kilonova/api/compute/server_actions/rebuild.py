@@ -10,7 +10,7 @@ from kilonova.api.compute.server_view import SERVER
 from kilonova.api.compute.servers import VIEW_RULES, find_server, format_server
 from kilonova.compute.servers.guest_features import SharesAttached
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
-from kilonova.compute.servers.volume_status import VolumeBusy
+from kilonova.compute.servers.storage.volume_status import VolumeBusy
 from kilonova.http.fields import Field, wrap
 from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import TEXT

@@ -6,7 +6,7 @@ from typing import Final
 
 from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
-from kilonova.compute.servers import security_groups
+from kilonova.compute.servers.network import security_groups
 from kilonova.http.fields import Field, Obj, Str
 from kilonova.http.operation import Op
 

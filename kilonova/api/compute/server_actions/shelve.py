@@ -8,7 +8,7 @@ from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.servers import shelve as shelving
-from kilonova.compute.servers.volume_zones import VolumeInOtherZone
+from kilonova.compute.servers.storage.volume_zones import VolumeInOtherZone
 from kilonova.http.fields import NAME, Any_, AnyOf, Field, Null, Obj, Str, Type
 from kilonova.http.operation import Op
 from kilonova.http.versions import Since

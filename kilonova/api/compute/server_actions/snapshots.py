@@ -8,7 +8,8 @@ from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_view import build_links
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import metadata as server_metadata
-from kilonova.compute.servers import snapshot, volume_backed_snapshot
+from kilonova.compute.servers import snapshot
+from kilonova.compute.servers.storage import volume_backed_snapshot
 from kilonova.http.fields import METADATA, NAME, UNSTRIPPED_NAME, UUID, Field, Int, Obj, Str
 from kilonova.http.links import replace_prefix
 from kilonova.http.operation import Op, Response

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from kilonova.compute.servers.device_names import iter_free
+from kilonova.compute.servers.storage.device_names import iter_free
 
 
 def test_names_do_not_end_with_the_alphabet() -> None:

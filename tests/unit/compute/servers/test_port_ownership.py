@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.compute.servers.port_ownership import get_owner_fields, may_identify
+from kilonova.compute.servers.network.port_ownership import get_owner_fields, may_identify
 from kilonova.core.context import Context
 
 PORT = {"id": "p1", "device_id": "s", "project_id": "mine"}

@@ -8,8 +8,8 @@ from typing import Any, NoReturn
 import pytest
 
 from kilonova.clients.rest import RemoteInvalid
-from kilonova.compute.servers import security_groups
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.network import security_groups
 from kilonova.core.context import Context
 from tests.unit.db.sample_rows import server
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.compute.servers.volume_zones import VolumeInOtherZone, choose_zone
+from kilonova.compute.servers.storage.volume_zones import VolumeInOtherZone, choose_zone
 from kilonova.compute.settings import ComputeSettings
 
 

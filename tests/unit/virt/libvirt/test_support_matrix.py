@@ -15,8 +15,8 @@ import pytest
 
 from kilonova.bus.guest import Disk, GuestSpec, Vif
 from kilonova.compute.accelerators import get_profile_name
-from kilonova.compute.servers import block_device_mapping
 from kilonova.compute.servers.rebuild import get_image_columns
+from kilonova.compute.servers.storage import block_device_mapping
 from kilonova.core import image_properties, states
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.serialization import dump_guest

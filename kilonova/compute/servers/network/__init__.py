@@ -1,0 +1,1 @@
+"""The ports, addresses and security groups of servers."""

@@ -1,0 +1,1 @@
+"""The block devices, volumes and shares of servers."""

@@ -1,0 +1,1 @@
+"""Queries that list and search the servers of a cell."""

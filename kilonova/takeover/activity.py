@@ -1,0 +1,68 @@
+"""Detects whether the services of a deployment still write to its databases, which may be Nova's or Kilonova's."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import sqlalchemy as sa
+
+from kilonova.core import clock
+from kilonova.sql import external_database
+from kilonova.takeover import snapshot
+from kilonova.takeover.problems import Obstacle
+
+_HEARTBEATS: Final = {"services": "{binary} on {host} (id {id})", "agents": "agent {id}"}
+_WATCHED: Final = (
+    "aggregate_hosts", "aggregate_metadata", "aggregates", "block_device_mapping", "build_requests",
+    "flavor_extra_specs", "flavor_projects", "flavors", "instance_actions", "instance_groups", "instance_info_caches",
+    "instance_mappings", "instance_metadata", "instance_system_metadata", "instances", "key_pairs", "migrations",
+    "project_user_quotas", "quota_classes", "quotas", "tags",
+)  # fmt: skip
+_MARGIN: Final = 2.0  # seconds by which a heartbeat may be late
+_MAX_NAMES: Final = 5
+
+
+class ActivityWatch:
+    """Compares the databases at its creation with those at `finish`. No clocks are compared: they may disagree.
+
+    report_interval: seconds between the heartbeats of a service.
+    Methods raise DatabaseUnreachable and DatabaseRejected.
+    """
+
+    def __init__(self, product: str, urls: Sequence[str], report_interval: float) -> None:
+        self._product, self._urls = product, urls
+        self._before = self._read()
+        self._until = clock.monotonic() + report_interval + _MARGIN
+
+    def finish(self) -> list[Obstacle]:
+        """Wait until each running service must have sent a heartbeat, and return an obstacle if a row has changed."""
+        clock.sleep(max(0.0, self._until - clock.monotonic()))
+        after = self._read()
+        changed = sorted(
+            {key[1] for key in after.keys() | self._before.keys() if after.get(key) != self._before.get(key)}
+        )
+        if not changed:
+            return []
+        names = ", ".join(changed[:_MAX_NAMES]) + (
+            f" and {len(changed) - _MAX_NAMES} more" if changed[_MAX_NAMES:] else ""
+        )
+        remedy = f"Stop all services of {self._product}, and whatever else writes to its databases."
+        return [Obstacle(self._product, f"It still writes: {names}.", remedy)]
+
+    def _read(self) -> dict[tuple[int, str], Any]:
+        marks: dict[tuple[int, str], Any] = {}
+        for number, url in enumerate(self._urls):
+            with external_database.open_snapshot(url) as connection:
+                names = set(sa.inspect(connection).get_table_names()) & {*_WATCHED, *_HEARTBEATS}
+                for name, table in snapshot.reflect(connection, names).items():
+                    marks |= {(number, label): mark for label, mark in _read_marks(connection, name, table).items()}
+        return marks
+
+
+def _read_marks(connection: sa.Connection, name: str, table: sa.Table) -> dict[str, Any]:
+    if name in _HEARTBEATS:
+        rows = connection.execute(table.select()).mappings()
+        return {_HEARTBEATS[name].format_map(row): dict(row) for row in rows}
+    newest = (sa.func.max(table.c[column]) for column in ("id", "updated_at", "deleted_at") if column in table.c)
+    return {f"table {name}": tuple(connection.execute(sa.select(sa.func.count(), *newest).select_from(table)).one())}

@@ -1,0 +1,145 @@
+"""Compares what Nova's APIs show with what Kilonova's show of the copy, for every server and setting.
+
+Nova runs meanwhile. So after differences the copy is brought up to date, and their subjects are compared again.
+"""
+
+from __future__ import annotations
+
+import queue
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Final
+
+from kilonova.core.concurrency.pool import Pool
+from kilonova.sql.engine import Database
+from kilonova.takeover import differences, records
+from kilonova.takeover.api_reader import ApiReader, Responses
+from kilonova.takeover.differences import ABSENT, Difference
+from kilonova.takeover.importer import Progress
+from kilonova.takeover.problems import TakeoverRefused
+
+_ROUNDS: Final = 3
+_Read = Callable[[ApiReader], Responses]
+
+
+@dataclass
+class Result:
+    """The result of a comparison.
+
+    compared: the number of subjects by kind.
+    explained: the number of differences by (field, reason).
+    """
+
+    compared: Counter[str] = field(default_factory=Counter)
+    explained: Counter[tuple[str, str]] = field(default_factory=Counter)
+    unexplained: list[Difference] = field(default_factory=list)
+
+
+def _list_fields(found: Sequence[Difference]) -> set[tuple[str, str]]:
+    return {(row.subject, row.field) for row in found}
+
+
+class Comparison:
+    """One comparison. Raises TakeoverRefused unless the readers are of Nova and of the copy, and their errors.
+
+    accepted: glob patterns of fields whose differences the operator accepts.
+    workers: how many subjects are read at once.
+    """
+
+    def __init__(
+        self, nova: ApiReader, kilonova: ApiReader, accepted: Sequence[str], workers: int, progress: Progress
+    ) -> None:
+        (version, nova_is_copy), (_, is_copy) = nova.identify(), kilonova.identify()
+        if nova_is_copy:
+            raise TakeoverRefused(reason=f"{nova.compute.url('')} is Kilonova's API, and not Nova's.")
+        if not is_copy:
+            raise TakeoverRefused(
+                reason=f"{kilonova.compute.url('')} does not serve the copy. Start Kilonova's APIs with the file"
+                " of --into."
+            )
+        self._readers = replace(nova, version=version), replace(kilonova, version=version)
+        self._accepted, self._workers, self._progress = accepted, workers, progress
+        self._owners: dict[str, _Read] = {}
+        self._result = Result()
+
+    def run(self, api: Database, catch_up: Callable[[], object], placement_url: str) -> Result:
+        """Compare, and store the result and the APIs' URLs for the last pass. catch_up: runs a pass of the import."""
+        catch_up()
+        servers = {
+            uuid for reader in self._readers for flag in (False, True) for uuid in reader.list_servers(deleted=flag)
+        }
+        subjects: dict[str, _Read] = {
+            f"server {uuid}": partial(ApiReader.read_server, server=uuid) for uuid in sorted(servers)
+        }
+        found = self._compare_subjects(subjects, first=True)
+        subjects |= self._owners
+        found += self._compare_subjects(dict(self._owners), first=True) + self._compare_collections(first=True)
+        previous: list[Difference] = []
+        for _ in range(_ROUNDS - 1):
+            if _list_fields(found) <= _list_fields(previous):
+                break
+            catch_up()
+            previous = found
+            differing = {difference.subject for difference in found}
+            found = self._compare_subjects(
+                {name: subjects[name] for name in sorted(differing & subjects.keys())}, first=False
+            )
+            if differing - subjects.keys():
+                found += [row for row in self._compare_collections(first=False) if row.subject in differing]
+        self._result.unexplained = found
+        nova = self._readers[0]
+        with api.write() as connection:
+            summary = {"unexplained": len(found), "nova_urls": [nova.compute.url("/"), nova.metadata_url]}
+            records.write_fact(connection, records.COMPARISON, summary | {"placement_url": placement_url})
+        return self._result
+
+    def _compare_collections(self, *, first: bool) -> list[Difference]:
+        nova, kilonova = (reader.read_collections() for reader in self._readers)
+        names = sorted(nova.keys() | kilonova.keys())
+        return [row for name in names for row in self._compare(name, nova.get(name, {}), kilonova.get(name, {}), first)]
+
+    def _compare_subjects(self, subjects: dict[str, _Read], *, first: bool) -> list[Difference]:
+        found: list[Difference] = []
+        for done, (name, (nova, kilonova)) in enumerate(self._read_all(subjects), 1):
+            if server := nova.get("server", {}).get("server"):
+                self._owners[f"project {server['tenant_id']}"] = partial(
+                    ApiReader.read_project, project=server["tenant_id"]
+                )
+                self._owners[f"user {server['user_id']}"] = partial(ApiReader.read_user, user=server["user_id"])
+            found += self._compare(name, nova, kilonova, first)
+            self._progress("compared" if first else "compared again", done, len(subjects))
+        return found
+
+    def _read_all(self, subjects: dict[str, _Read]) -> Iterator[tuple[str, list[Responses]]]:
+        """Yield both deployments' responses for each subject. Only as many are read ahead as there are workers."""
+        pool, waiting, running = Pool("compare", self._workers), list(reversed(subjects)), 0
+        results: queue.SimpleQueue[tuple[str, list[Responses] | Exception]] = queue.SimpleQueue()
+
+        def read(name: str) -> None:
+            try:
+                results.put((name, [subjects[name](reader) for reader in self._readers]))
+            except Exception as error:
+                results.put((name, error))
+
+        try:
+            while waiting or running:
+                while waiting and running < self._workers:
+                    pool.submit(read, waiting.pop())
+                    running += 1
+                (name, result), running = results.get(), running - 1
+                if isinstance(result, Exception):
+                    raise result
+                yield name, result
+        finally:
+            pool.close()
+
+    def _compare(self, subject: str, nova: Responses, kilonova: Responses, first: bool) -> Iterator[Difference]:
+        self._result.compared[subject.partition(" ")[0]] += first
+        for name in sorted(nova.keys() | kilonova.keys()):
+            for difference in differences.compare(subject, name, nova.get(name, ABSENT), kilonova.get(name, ABSENT)):
+                if (reason := differences.explain(difference, self._accepted)) is None:
+                    yield difference
+                else:
+                    self._result.explained[difference.field, reason] += first

@@ -1,0 +1,90 @@
+"""Reads a database of either project in one read-only transaction, so that all its tables agree."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Final
+
+import sqlalchemy as sa
+
+from kilonova.sql import external_database
+from kilonova.sql.urls import mask_password
+from kilonova.takeover import known_tables, releases
+from kilonova.takeover.rows import Row
+
+PAGE_SIZE: Final = 500
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """A connection with the definitions of its tables. Methods raise DatabaseUnreachable and DatabaseRejected."""
+
+    connection: sa.Connection
+    tables: Mapping[str, sa.Table]
+    revision: str = ""
+
+    @property
+    def name(self) -> str:
+        """The URL without its password."""
+        return mask_password(self.connection.engine.url)
+
+    def query(self, statement: sa.Select[Any]) -> list[Row]:
+        """Return the rows of a statement."""
+        with external_database.translate_errors(self.connection.engine.url):
+            result = self.connection.execute(statement)
+            names = [str(name) for name in result.keys()]  # noqa: SIM118  # it is no dictionary
+            return [dict(zip(names, row, strict=True)) for row in result.all()]
+
+    def read(self, name: str, column: str | None = None, values: Collection[Any] = ()) -> list[Row]:
+        """Return a table's rows in the order of its primary key: all, or those with one of `values` in a column."""
+        table = self.tables[name]
+        if column is None:
+            return self.query(table.select().order_by(*table.primary_key))
+        rows = self.query(table.select().where(table.c[column].in_(values))) if values else []
+        keys = table.primary_key.columns.keys()  # with ORDER BY, MariaDB may prefer the primary key to the index
+        return sorted(rows, key=lambda row: [row[key] for key in keys])
+
+    def iter_pages(self, name: str) -> Iterator[list[Row]]:
+        """Yield a table's rows in pages, in the order of their ids."""
+        table = self.tables[name]
+        ordered = table.select().order_by(table.c.id).limit(PAGE_SIZE)
+        page = self.query(ordered)
+        while page:
+            yield page
+            page = self.query(ordered.where(table.c.id > page[-1]["id"]))
+
+    def count(self, name: str, *conditions: sa.ColumnElement[bool]) -> int:
+        """Return the number of a table's rows. The table need not have a definition."""
+        table = self.tables.get(name, sa.table(name))
+        return int(self.query(sa.select(sa.func.count().label("n")).select_from(table).where(*conditions))[0]["n"])
+
+
+@contextmanager
+def open_nova(url: str, *, is_api: bool) -> Iterator[Snapshot]:
+    """Open a database of Nova. Raises TakeoverRefused for an unsupported release, and the errors of `open_snapshot`."""
+    with external_database.open_snapshot(url) as connection:
+        yield describe_nova(connection, is_api=is_api)
+
+
+def describe_nova(connection: sa.Connection, *, is_api: bool) -> Snapshot:
+    """Read the revision and the tables of a database of Nova. Raises TakeoverRefused."""
+    names = set(sa.inspect(connection).get_table_names())
+    revision = (
+        connection.scalar(sa.text("SELECT version_num FROM alembic_version")) if "alembic_version" in names else None
+    )
+    name = mask_password(connection.engine.url)
+    releases.require_supported(name, revision, is_api=is_api, has_legacy_version="migrate_version" in names)
+    known = known_tables.API_COLUMNS if is_api else {*known_tables.CELL_COLUMNS, *known_tables.LEGACY_QUOTAS}
+    return Snapshot(connection, reflect(connection, known), revision or "")
+
+
+def reflect(connection: sa.Connection, names: Collection[str]) -> Mapping[str, sa.Table]:
+    """Read the definitions of tables. Raises DatabaseRejected if one is missing."""
+    metadata = sa.MetaData()
+    with warnings.catch_warnings(), external_database.translate_errors(connection.engine.url):
+        warnings.simplefilter("ignore", sa.exc.SAWarning)  # about indexes, which do not matter
+        metadata.reflect(connection, only=sorted(names), resolve_fks=False)
+    return metadata.tables
