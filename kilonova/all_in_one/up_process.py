@@ -9,14 +9,13 @@ from __future__ import annotations
 import logging
 import socket
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from kilonova.all_in_one.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
 from kilonova.all_in_one.process_wide_objects import SharedResources
 from kilonova.all_in_one.resettable_cloud import CloudNotRunning, ReplaceableCloud
-from kilonova.api.compute.operations import OPS as COMPUTE_OPS
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.config_files import read_assignments
 from kilonova.conf.load import ConfigError, load
@@ -26,7 +25,6 @@ from kilonova.core import log, tracing
 from kilonova.core.errors import Invalid
 from kilonova.http import session_path
 from kilonova.http.long_polling import TaskWaits
-from kilonova.http.router import Router
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import openstack
@@ -81,7 +79,6 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         mounted={prefix + ALL_IN_ONE_PATH: clouds.serve_console for prefix in _PREFIXES},
         waits=shared.waits,
         waits_for_others=openstack.calls_vendor_services,
-        short=Router(replace(op, path=f"/compute/v2.1{op.path}") for op in COMPUTE_OPS if op.method == "GET"),
     )
     parts: list[Any] = [lab_clouds, main]
     if settings.use_qemu:

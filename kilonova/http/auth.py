@@ -23,7 +23,6 @@ from typing import Any, Protocol
 
 from kilonova.clients.rest import Transport
 from kilonova.core import clock
-from kilonova.core.concurrency import nonblocking
 from kilonova.core.context import Context, preserved
 from kilonova.http.database_unavailable import RETRY_AFTER
 
@@ -186,7 +185,6 @@ class Auth:
         if cached is not None:
             environ.update(cached)
             return None
-        nonblocking.may_block()
         outer = getattr(
             self._validation, "epoch", None
         )  # an embedded identity service may call this on the same thread

@@ -81,7 +81,6 @@ class Op(Generic[Api, Target]):
     Requests.
     action: the operation's name in the body, for operations that share a path.
     stream: the handler reads the body itself, as it arrives.
-    short: a read of a few rows, which the event loop of `kilonova up` may run itself (`http.server.asgi_gateway`).
     task_on: a function that returns the object's id if it has a task in progress, for which a GET may wait
         (`http.long_polling`).
     """
@@ -109,7 +108,6 @@ class Op(Generic[Api, Target]):
     stream: bool = False
     task_on: Callable[[Request[Api, Target]], str | None] | None = None
     summary: str = ""
-    short: bool = False
 
     @property
     def range(self) -> VersionRange:

@@ -15,7 +15,6 @@ from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from kilonova.clients.rest import Body, Transport, TransportError
-from kilonova.core.concurrency import nonblocking
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.environ import ErrorLogStream
@@ -213,7 +212,6 @@ class SocketTransport:
 
     def _request(self, method: str, url: str, headers: Mapping[str, str], body: Body, *, preload: bool) -> Any:
         """Send a request through the pool of its origin. The pool manager would parse the URL several times."""
-        nonblocking.may_block()
         target = _ORIGIN.sub("", url, count=1)
         return self._get_pool(url.removesuffix(target)).urlopen(
             method,

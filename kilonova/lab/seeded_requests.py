@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, seeded_random
-from kilonova.core.concurrency import nonblocking, run_token
+from kilonova.core.concurrency import run_token
 from kilonova.db.queries.workflows import workflow_progress
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.session_path import strip_session_prefix
@@ -30,7 +30,6 @@ class SeededRequestMiddleware:
         self._stalled: set[tuple[str, int]] = set()
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        nonblocking.may_block()  # a repeated request would get other random numbers
         method, path = environ["REQUEST_METHOD"], strip_session_prefix(environ.get("PATH_INFO", ""))
         reads = method in ("GET", "HEAD")
         source = self._seed.derive_source("read" if reads else "write", f"{method} {path}")

@@ -20,7 +20,6 @@ from sqlalchemy.engine import URL
 from sqlalchemy.pool import QueuePool
 
 from kilonova.core import json, regex
-from kilonova.core.concurrency import nonblocking
 from kilonova.sql import deadlocks, open_transaction, wal
 from kilonova.sql.connection import POSITIONAL, ChangeListener, Connection, Observer
 from kilonova.sql.local_store import LOCK_TIMEOUT
@@ -111,7 +110,6 @@ class Database:
 
         Raises DatabaseLocked or OperationalError if another process keeps an SQLite file locked for two seconds.
         """
-        nonblocking.may_block()
         open_transaction.current.depth += 1
         try:
             if self._lock is None:

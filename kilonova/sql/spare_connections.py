@@ -13,7 +13,6 @@ import sqlalchemy as sa
 from sqlalchemy import event
 
 from kilonova.core import clock
-from kilonova.core.concurrency import nonblocking
 from kilonova.sql.watchdog import Watchdog
 
 _MAX_IDLE: Final = 1.0
@@ -43,7 +42,6 @@ class SpareConnections:
     def take(self) -> Any:
         """Return a connection. Raises SQLAlchemy's errors."""
         if self._watch is not None:
-            nonblocking.may_block()
             self._watch.check_not_hung()
         return self._take_spare() or self._take_from_pool()
 
@@ -82,7 +80,6 @@ class SpareConnections:
         return pooled
 
     def _take_from_pool(self) -> Any:
-        nonblocking.may_block()
         dialect = self.engine.dialect
         self._waiting.append(None)
         try:

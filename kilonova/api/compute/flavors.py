@@ -248,7 +248,7 @@ _ACCESS_RESPONSE = wrap("flavor_access", Arr(whole(flavor_id=TEXT, tenant_id=TEX
 _TENANT = Obj(Field("tenant", Str(1, 255), required=True))
 
 OPS: Final = (
-    Op("GET", "/flavors", index, query=LIST, errors=(400,), response=page("flavors", FLAVOR.type("basic")), short=True),
+    Op("GET", "/flavors", index, query=LIST, errors=(400,), response=page("flavors", FLAVOR.type("basic"))),
     Op(
         "POST", "/flavors", create, policy=_MANAGE_RULE + "create", also=(_EXTRA_SPECS_RULE,), body=CREATE,
         errors=(400, 409),
@@ -256,11 +256,11 @@ OPS: Final = (
     ),
     Op(
         "GET", "/flavors/detail", detail, also=(_EXTRA_SPECS_RULE,), query=LIST, errors=(400,),
-        response=page("flavors", FLAVOR.type()), short=True,
+        response=page("flavors", FLAVOR.type()),
     ),
     Op(
         "GET", "/flavors/{id}", show, also=(_EXTRA_SPECS_RULE,), target=find_flavor, query=NO_QUERY, errors=(404,),
-        response=_RESPONSE, short=True,
+        response=_RESPONSE,
     ),
     Op(
         "PUT", "/flavors/{id}", update, policy=_MANAGE_RULE + "update", policy_first=True, also=(_EXTRA_SPECS_RULE,),

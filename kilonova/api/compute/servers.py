@@ -290,7 +290,7 @@ OPS: Final = (
     Op(
         "GET", "/servers/{id}", get, policy=_RULE + "show", target=find_server_or_partial,
         query=server_schemas.NO_QUERY,
-        errors=(404,), also=VIEW_RULES, flags=_PARTIAL, task_on=_get_uuid_if_busy, short=True,
+        errors=(404,), also=VIEW_RULES, flags=_PARTIAL, task_on=_get_uuid_if_busy,
         response=wrap("server", AnyOf(SERVER.type(), PARTIAL.type())),
     ),
     Op(

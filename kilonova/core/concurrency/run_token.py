@@ -13,14 +13,11 @@ from __future__ import annotations
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 from kilonova.core import clock
-from kilonova.core.concurrency import nonblocking
-
-T = TypeVar("T")
 
 MAX_HOLD_SECONDS: Final = 0.05
 """Seconds after which a waiting thread takes the token from its holder."""
@@ -78,27 +75,9 @@ def hold() -> Iterator[None]:
         _hand_over()
 
 
-def run_if_free(work: Callable[[], T]) -> T:
-    """Call a function with the run token, and without waiting for anything.
-
-    Raises WouldBlock if the token is disabled or taken, or if the function would wait (see `nonblocking`).
-    """
-    global _current, _granted_at
-    with _guard:
-        if not _enabled or _current is not None:
-            raise nonblocking.WouldBlock
-        _local.turn = _current = _Waiter()
-        _granted_at = clock.monotonic()
-    try:
-        return nonblocking.attempt(work)
-    finally:
-        _hand_over()
-
-
 @contextmanager
 def release() -> Iterator[None]:
     """Let other threads work during the block, by releasing the run token. Use it around blocking waits."""
-    nonblocking.may_block()
     if getattr(_local, "turn", None) is None:
         yield
         return

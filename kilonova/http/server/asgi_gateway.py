@@ -3,9 +3,6 @@
 Only the event loop waits for clients: it receives the whole request before a thread handles it, and it sends the
 thread's response. Operations declared with `stream=True` instead read their body as it arrives, in a separate thread
 pool. A body above the size limit is not received in full; the application sees its size and rejects it.
-
-The loop itself runs operations declared with `short=True`, if no other thread is working (`run_token`): the switch to a
-thread and back costs as much as they do. One that would have to wait is repeated on a thread.
 """
 
 from __future__ import annotations
@@ -15,14 +12,11 @@ import re
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any
 
-from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.host_waits import WaitLimit
-from kilonova.core.concurrency.nonblocking import WouldBlock
 from kilonova.http import monitoring_paths
 from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
 from kilonova.http.long_polling import TaskWaits
@@ -41,7 +35,6 @@ _CLOSE = (b"connection", b"close")
 _UPLOAD_BUFFER_SIZE = 256 * 1024  # bytes of an upload
 _HEAVY_CPU_SECONDS = 0.01  # seconds of CPU time; requests that need more run in a separate pool
 _MAX_HEAVY_KEYS = 1000
-_MAX_INLINE_CONNECTIONS = 128  # with more, only the queue of the threads serves client addresses fairly
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +64,6 @@ class Gateway:
 
     waits_for_others: a predicate for the paths whose requests may block on an external service. Such requests run in a
     separate thread pool, so that they do not delay the rest.
-
-    short: a router of full paths, in which to look for operations that are declared as short.
     """
 
     def __init__(
@@ -83,9 +74,7 @@ class Gateway:
         mounted: Mapping[str, AsgiApp],
         waits: TaskWaits | None = None,
         waits_for_others: Callable[[str], bool] = lambda path: False,
-        short: Router | None = None,
     ) -> None:
-        self._short = short
         self._app, self._max_body, self._waits = app, settings.max_body, waits
         self._waits_for_others = waits_for_others
         self._streamed, self._mounted = (
@@ -155,23 +144,8 @@ class Gateway:
         if connection.closed:
             raise ClientDisconnected
         if self._waits is None or environ["REQUEST_METHOD"] != "GET":
-            return self._run_once(workers, connection, environ)
-        return self._waits.run(lambda extra: self._run_once(workers, connection, environ | extra))
-
-    async def _run_once(self, workers: WorkerPool, connection: Connection, environ: dict[str, Any]) -> WsgiResponse:
-        if workers is self._workers and self._is_short(connection, environ):
-            with suppress(WouldBlock):
-                return run_token.run_if_free(partial(_call, self._app, environ.copy()))
-        return await workers.run(partial(_call, self._app, environ), connection)
-
-    def _is_short(self, connection: Connection, environ: dict[str, Any]) -> bool:
-        """Return whether the event loop may try a request itself. A query could ask for any amount of work."""
-        if self._short is None or environ["QUERY_STRING"] or "CONTENT_LENGTH" in environ:
-            return False
-        if self._workers.has_queued or len(connection.connections) > _MAX_INLINE_CONNECTIONS:
-            return False
-        route = self._short.find(environ["PATH_INFO"].split("/")[1:])
-        return route is not None and any(op.short for op in route[0].methods.get(environ["REQUEST_METHOD"], ()))
+            return workers.run(partial(_call, self._app, environ), connection)
+        return self._waits.run(lambda extra: workers.run(partial(_call, self._app, environ | extra), connection))
 
     def _record_cpu_time(self, request_key: int, cpu: float) -> None:
         """Record whether a request was CPU-heavy, such as a large list.

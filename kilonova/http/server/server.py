@@ -43,7 +43,6 @@ class HttpServer:
 
     waits: the registry of long-polling GET requests; None disables long polling.
     waits_for_others: a predicate for the paths whose requests may block on an external service (see `Gateway`).
-    short: a router of full paths, in which to look for operations that the event loop may run itself.
     """
 
     def __init__(
@@ -58,11 +57,10 @@ class HttpServer:
         mounted: Mapping[str, AsgiApp] | None = None,
         waits: TaskWaits | None = None,
         waits_for_others: Callable[[str], bool] = lambda path: False,
-        short: Router | None = None,
     ) -> None:
         self.app, self._host, self._port, self._settings = app, host, port, settings
         self._sockets, self._streamed, self.mounted = list(sockets), streamed or Router(()), dict(mounted or {})
-        self._waits, self._waits_for_others, self._short = waits, waits_for_others, short
+        self._waits, self._waits_for_others = waits, waits_for_others
         self._server: Server | None = None
         self._thread: threading.Thread | None = None
 
@@ -76,9 +74,7 @@ class HttpServer:
         for sock in sockets:
             if sock.family != socket.AF_UNIX:  # connections inherit this; a response is sent in two parts
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        gateway = Gateway(
-            self.app, self._settings, self._streamed, self.mounted, self._waits, self._waits_for_others, self._short
-        )
+        gateway = Gateway(self.app, self._settings, self._streamed, self.mounted, self._waits, self._waits_for_others)
         self._server = _create_uvicorn_server(gateway, self._settings, websockets=bool(self.mounted))
         self._thread = threads.start("http", partial(_run, self._server, sockets, gateway))
 

@@ -98,11 +98,6 @@ class WorkerPool:
                 loop.call_later(self._long_after, self._watch, loop)
         return future
 
-    @property
-    def has_queued(self) -> bool:
-        """Whether jobs are waiting for a thread."""
-        return bool(self._jobs)
-
     def close(self) -> None:
         """Stop the threads once the queue is empty."""
         for _ in range(self._threads):

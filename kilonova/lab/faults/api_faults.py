@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from difflib import get_close_matches
 from typing import Any, Final
 
-from kilonova.core.concurrency import nonblocking
 from kilonova.core.errors import Invalid
 from kilonova.http.call_capture import is_own_read_request
 from kilonova.http.client_address import IN_PROCESS
@@ -66,7 +65,6 @@ def add_fault_injection(app: WsgiApp, faults: ActiveFaults) -> WsgiApp:
     def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if not faults.all:
             return app(environ, start_response)
-        nonblocking.may_block()  # a repeated request would trigger a fault twice
         environ[INTERCEPT] = lambda request: _build_error_response(faults, request)
         response = app(environ, start_response)
         if OPERATION in environ and IN_PROCESS not in environ and not is_own_read_request(environ):
