@@ -171,9 +171,8 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
     state.reported.update(finding.key for finding in overdue)
     state.reported.intersection_update(held)
     pending = sum(finding.key in state.reported and not finding.routine for finding in current)
-    repaired = sum(
-        not finding.routine for finding in _repair(finding for finding in overdue if finding.key not in held)
-    )
+    done, _errors = _repair(row, state, [finding for finding in overdue if finding.key not in held])
+    repaired = sum(not finding.routine for finding in done)
     meters.record(metrics.PENDING, pending, row.name)
     meters.record(metrics.REPAIRS, repaired, row.name)
     if row.measure is not None and meters.on:
@@ -197,14 +196,23 @@ def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: floa
     return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(finding.due - now for finding in state.suspects.values())))
 
 
-def _repair(findings: Iterable[Finding]) -> list[Finding]:
-    """Run and log the repair of each inconsistency that has one. Returns the inconsistencies that were repaired."""
-    done = []
+def _repair(row: Reconciler, state: ReconcilerState, findings: list[Finding]) -> tuple[list[Finding], list[Exception]]:
+    """Run and log each repair, even if earlier ones fail. Returns the repaired findings, and the errors."""
+    done, errors = [], []
     for finding in findings:
-        if finding.repair is not None and finding.repair():
-            LOG.log(logging.INFO if finding.routine else logging.WARNING, "%s", finding.text)
-            done.append(finding)
-    return done
+        try:
+            if finding.repair is not None and finding.repair():
+                LOG.log(logging.INFO if finding.routine else logging.WARNING, "%s", finding.text)
+                done.append(finding)
+        except Exception as error:
+            errors.append(error)
+            if isinstance(error, KilonovaError):
+                LOG.warning("Reconciler %s could not repair finding %s: %s", row.name, finding.id, error.text)
+            else:
+                log_failure(LOG, error, "Reconciler %s could not repair finding %s", row.name, finding.id)
+            if state.pause(0):  # the process is stopping, and each further repair could wait for a timeout
+                break
+    return done, errors
 
 
 def _select_findings(row: Reconciler, current: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
@@ -284,7 +292,7 @@ class ReconcilerLoop:
         """Run a reconciler at an operator's request.
 
         It repairs the problems that the operator chose. If none were chosen, it repairs the problems that have
-        outlasted their grace period.
+        outlasted their grace period. The first error of a repair is raised after all repairs were tried.
         """
         if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
@@ -302,9 +310,12 @@ class ReconcilerLoop:
                 raise TooManyServersAffected(limit=self._api.settings.max_affected_servers)
         else:
             chosen = [finding for finding in overdue if finding.key not in held]
-        done = {} if request.dry_run else {finding.key: finding.text for finding in _repair(chosen)}
+        repaired, errors = _repair(row, state, [] if request.dry_run else chosen)
+        done = {finding.key: finding.text for finding in repaired}
         if applied := len(done.keys() & held.keys()):
             LOG.warning("User %s has applied %s repairs of reconciler %s", ctx.user_id, applied, row.name)
+        if errors:
+            raise errors[0]
         for finding in chosen:  # these need neither approval nor a grace period
             held[finding.key], waiting[finding.key] = "", 0.0
         unrepaired = [

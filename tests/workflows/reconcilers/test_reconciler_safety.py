@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from dataclasses import replace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -16,7 +17,9 @@ from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor import reconciler_loop
 from kilonova.conductor.reconcilers import findings
+from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import clock, ids
+from kilonova.core.errors import Conflict
 from kilonova.db import cell_schema
 from kilonova.db.queries import block_devices, takeover
 from kilonova.embedded.network.tables import PORTS
@@ -434,3 +437,14 @@ def test_report_only_mode_holds_back_every_reconciler(clouds):
     for row in reconciler_loop.RECONCILERS:
         reconciler_loop.ReconcilerLoop(cloud.api, [replace(row, find=lambda *_: [due])]).run(row.name)
     assert done == []
+
+
+@pytest.mark.parametrize("error", [Conflict("refused"), KeyError("a bug")])
+def test_a_failing_repair_does_not_stop_the_later_ones(cloud: Cloud, error: Exception) -> None:
+    later = Mock(return_value=True)
+    found = [Finding("a", "", Mock(side_effect=error), grace=0), Finding("b", "", later, grace=0)]
+    loop = reconciler_loop.ReconcilerLoop(cloud.api, [reconciler_loop.Reconciler("two", 60, lambda *_: found, "")])
+    assert loop.run("two") == 1
+    with pytest.raises(type(error)):
+        loop.handlers()["reconcile"](cloud.context, Reconcile("two"))
+    assert later.call_count == 2
