@@ -440,7 +440,7 @@ def test_report_only_mode_holds_back_every_reconciler(clouds):
 
 
 @pytest.mark.parametrize("error", [Conflict("refused"), KeyError("a bug")])
-def test_a_failing_repair_does_not_stop_the_later_ones(cloud: Cloud, error: Exception) -> None:
+def test_a_failing_repair_does_not_stop_the_later_ones(cloud, error):
     later = Mock(return_value=True)
     found = [Finding("a", "", Mock(side_effect=error), grace=0), Finding("b", "", later, grace=0)]
     loop = reconciler_loop.ReconcilerLoop(cloud.api, [reconciler_loop.Reconciler("two", 60, lambda *_: found, "")])
