@@ -16,9 +16,9 @@ from pathlib import Path
 from benchmarks.cloud import wait_until
 from benchmarks.region import AGENTS, HOSTS, count_usable_hosts, with_driver
 from benchmarks.target import Api, RequestFailed, Target, issue_token, log_in
-from tests.deploy.processes import ROOT, Process, end
 from tests.deploy.temporary_databases import databases
 from tests.rabbitmq import free_ports, virtual_host
+from tests.support.processes import ROOT, Process, end
 
 VENV = ROOT / ".venv-bench-nova"
 _HERE = Path(__file__).parent

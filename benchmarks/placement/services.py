@@ -20,7 +20,7 @@ import sqlalchemy as sa
 
 from benchmarks.placement.datasets import CUSTOM_TRAITS, NETS, WIDE_CLASS
 from benchmarks.target import Api, issue_token, list_process_tree
-from tests.deploy.processes import ROOT, Process, end
+from tests.support.processes import ROOT, Process, end
 
 VERSION = "placement 1.39"
 PEER = ROOT / ".venv-peers"

@@ -18,8 +18,8 @@ from benchmarks import cloud, region, servers
 from benchmarks.scale import control_plane, sizing
 from benchmarks.target import Target, list_process_tree
 from tests.deploy.deployment import Deployment
-from tests.deploy.processes import Process
 from tests.rabbitmq import KillableBroker
+from tests.support.processes import Process
 
 _AGENTS_PER_PROCESS = 125
 _IDLE_SECONDS = 60  # the period of the reconcilers

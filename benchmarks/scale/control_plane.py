@@ -12,8 +12,8 @@ from typing import Any
 from benchmarks.region import with_driver
 from benchmarks.target import Target
 from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, create_tables
-from tests.deploy.processes import Process, end
 from tests.deploy.temporary_databases import databases
+from tests.support.processes import Process, end
 
 
 @contextmanager

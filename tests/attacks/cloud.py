@@ -5,9 +5,8 @@ from __future__ import annotations
 import http.client
 import json
 import os
+import signal
 import stat
-import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,6 +16,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from kilonova.core import clock
+from tests.support.cloud_process import NETWORKS, login, up
 
 SECONDS = float(os.environ.get("KILONOVA_TEST_ATTACK_SECONDS", "1.5"))
 """How long an attack lasts, once it is under way."""
@@ -62,49 +62,11 @@ class Cloud:
 def running(directory: Path, config: str = "") -> Iterator[Cloud]:
     """Start a cloud for a while."""
     (directory / "kilonova.conf").write_text(config)
-    state = directory / "state"
-    command = [
-        sys.executable,
-        "-m",
-        "kilonova.cmd.main",
-        "up",
-        "--state-dir",
-        str(state),
-        "--port",
-        "0",
-        "--hosts",
-        "1",
-        "--private-cidr",
-        "127.100.0.0/16",
-        "--public-cidr",
-        "127.101.0.0/24",
-        "--config-file",
-        str(directory / "kilonova.conf"),
-    ]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-    assert process.stdout
-    try:
-        assert any(line.startswith("ready") for line in process.stdout)
-        place = urlsplit(json.loads((state / "process.json").read_text())["url"])
-        password = json.loads((state / "secrets.json").read_text())["admin_password"]
-        host, port = str(place.hostname), int(place.port or 0)
-        yield Cloud(process.pid, host, port, _token(host, port, password))
-    finally:
-        process.kill()  # a cloud that hangs is what some tests are about
-        process.wait()
-        process.stdout.close()
-
-
-def _token(host: str, port: int, password: str) -> str:
-    user = {"name": "admin", "password": password, "domain": {"id": "default"}}
-    scope = {"project": {"name": "admin", "domain": {"id": "default"}}}
-    wanted = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": scope}}
-    connection = http.client.HTTPConnection(host, port, timeout=10)
-    connection.request("POST", "/identity/v3/auth/tokens", json.dumps(wanted), {"Content-Type": "application/json"})
-    answer = connection.getresponse()
-    answer.read()
-    connection.close()
-    return str(answer.headers["X-Subject-Token"])
+    options = ("--hosts", "1", *NETWORKS, "--config-file", str(directory / "kilonova.conf"))
+    with up(directory / "state", *options, end=signal.SIGKILL) as cloud:  # some tests are about a cloud that hangs
+        place = urlsplit(cloud.url)
+        token, _ = login(cloud.cloud("kilonova-admin"))  # leaves no connection open
+        yield Cloud(cloud.process.pid, place.hostname, place.port, token)
 
 
 class User:

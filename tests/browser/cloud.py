@@ -2,45 +2,31 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 import requests
 
 from kilonova.webui import one_time_keys
+from tests.support.cloud_process import CloudProcess
 
 SECONDS = 60  # a busy machine is slow
 
 
-class Cloud:
-    """Runs commands for a state directory, and calls the APIs of its cloud."""
+class Cloud(CloudProcess):
+    """A cloud whose APIs are called with the sessions of its web page."""
 
     def __init__(self, state_dir: Path) -> None:
-        self.state_dir = state_dir
+        super().__init__(state_dir)
         self.http = requests.Session()
         self.http.trust_env = False
         self._tokens: dict[str, str] = {}
 
-    @property
-    def url(self) -> str:
-        return str(json.loads((self.state_dir / "process.json").read_text())["url"])
-
-    def run(self, *words: str) -> str:
-        """The output of a `kilonova` command."""
-        command = [sys.executable, "-m", "kilonova.cmd.main", *words, "--state-dir", str(self.state_dir)]
-        return subprocess.check_output(command, text=True, timeout=3 * SECONDS)
-
     def page_url(self) -> str:
         return one_time_keys.build_sign_in_url(self.state_dir, self.url)
-
-    def password(self, user: str) -> str:
-        return str(json.loads((self.state_dir / "secrets.json").read_text())[f"{user}_password"])
 
     def session(self, user: str) -> Any:
         body = {"user": user, "password": self.password(user), "project": user}
@@ -87,8 +73,7 @@ def running(directory: Path, hosts: int, configuration: str = "") -> Iterator[Cl
     """Start a cloud, and stop it afterwards."""
     cloud, file = Cloud(directory / "state"), directory / "kilonova.conf"
     file.write_text(f"[quota]\ninstances = -1\ncores = -1\nram = -1\nserver_group_members = -1\n{configuration}")
-    cloud.run("up", "--detach", "--port", "0", "--hosts", str(hosts), "--config-file", str(file))
-    try:
+    with closing(cloud):
+        cloud.start("--hosts", str(hosts), "--config-file", str(file))
         yield cloud
-    finally:
         cloud.run("down")

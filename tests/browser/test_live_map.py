@@ -20,9 +20,9 @@ def test_the_map_follows_a_reset_and_a_restart_and_groups_a_large_cloud(browser:
         expect(page.get_by_role("heading", name="2 hosts, 0 servers")).to_be_visible()
 
         port = cloud.url.rpartition(":")[2]
-        cloud.run("down")
+        assert cloud.stop() == 0
         expect(page.get_by_text("No connection")).to_be_visible()
-        cloud.run("up", "--detach", "--port", port, "--hosts", "1001")
+        cloud.start("--port", port, "--hosts", "1001")
         expect(page.locator(".zone")).to_contain_text("1,001 hosts")
         expect(page.locator(".host")).to_have_count(0)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,9 +9,9 @@ from pathlib import Path
 
 from kilonova.conf.database_urls import CELL0_FILE, FILES
 from tests.deploy.deployment import Deployment, Ports
-from tests.deploy.processes import Process, assert_no_thread_crashed, end
-from tests.http.compute.cloud import ComputeClient, login
-from tests.upgrade.keep import ToProcess
+from tests.http.compute.cloud import ComputeClient
+from tests.support.cloud_process import NETWORKS, CloudProcess
+from tests.support.processes import Process, assert_no_thread_crashed, end
 
 HOSTS = 4
 
@@ -26,9 +25,8 @@ class AllInOneDeployment(Deployment):
         return [self.directory / "state/guests.db"]
 
     def login(self, user: str, project: str) -> ComputeClient:
-        password = json.loads((self.directory / "state/secrets.json").read_text())[f"{user}_password"]
-        transport = ToProcess(f"http://127.0.0.1:{self.ports.compute}")
-        return login(transport, user, project, password)  # type: ignore[arg-type]
+        assert user == project
+        return CloudProcess(self.directory / "state").login(user, "2.1")
 
 
 @contextmanager
@@ -40,7 +38,7 @@ def one_process(directory: Path, config: str = "", hosts: int = HOSTS) -> Iterat
         directory, ports, file, lambda name: f"sqlite:///{state}/databases/{name}.db", (*FILES.values(), CELL0_FILE)
     )
     words = ["up", "--state-dir", str(state), "--port", str(ports.compute), "--hosts", str(hosts)]
-    words += ["--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24", "--config-file", str(file)]
+    words += [*NETWORKS, "--config-file", str(file)]
     made.processes["cloud"] = Process("cloud", words, directory)
     try:
         made.processes["cloud"].start()

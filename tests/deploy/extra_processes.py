@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.processes import Process, end
 from tests.deploy.users_and_invariants import DeploymentUsers
+from tests.support.processes import Process, end
 
 
 class ExtraProcesses:

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from tests.deploy.processes import ROOT, START_WITHIN, Process, end
 from tests.rabbitmq import free_ports
+from tests.support.processes import ROOT, START_WITHIN, Process, end
 from tests.support.waiting import wait_until
 
 _GALERA = Path("/usr/lib/galera/libgalera_smm.so")

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.deploy.processes import ROOT, Process, command
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
+from tests.support.processes import ROOT, Process, command
 
 ENVIRONMENT = ROOT / ".venv-peers"
 _KEYSTONE = """

@@ -12,17 +12,17 @@ from typing import Any
 
 import pytest
 
-from kilonova.clients.rest import Transport
 from kilonova.cmd.main import main
 from kilonova.core import ids, json
 from kilonova.core.context import Context
-from kilonova.http.transport import SocketTransport, WsgiTransport
+from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
 from kilonova.sql.engine import Database
 from tests.databases import KINDS
 from tests.deploy import peers
-from tests.deploy.processes import end
+from tests.deploy.placement_client import PlacementClient
 from tests.deploy.temporary_databases import databases
+from tests.support.processes import end
 
 pytestmark = pytest.mark.full
 
@@ -32,59 +32,12 @@ TIMELESS = re.compile(r"/usages|/allocation_candidates|/aggregates|^/resource_pr
 """Answers that say the time of the request, or of another thing than theirs."""
 
 
-@dataclass(frozen=True)
-class PlacementClient:
-    """One of the two services."""
-
-    transport: Transport
-    url: str
-
-    def request(self, method: str, path: str, body: Any = None, version: str = "1.39") -> tuple[Any, str | None]:
-        """The document of a success, and when it was changed last."""
-        headers = {"X-Auth-Token": "admin", "OpenStack-API-Version": f"placement {version}"}
-        headers |= {"Accept": "application/json"} | ({} if body is None else {"Content-Type": "application/json"})
-        data = None if body is None else json.dumps(body)
-        status, answered, text = self.transport.send(method, self.url + path, headers, data)
-        assert status < 300, (method, path, status, text)
-        return (json.loads(text) if text else None), answered.get("last-modified")
-
-    def provider(self, name: str, parent: str | None = None, **totals: int) -> str:
-        """A provider with inventories."""
-        body = {"name": name, "uuid": ids.new_uuid()} | ({"parent_provider_uuid": parent} if parent else {})
-        uuid = str(self.request("POST", "/resource_providers", body)[0]["uuid"])
-        if totals:
-            self.stock(uuid, **totals)
-        return uuid
-
-    def generation(self, uuid: str) -> int:
-        return int(self.request("GET", f"/resource_providers/{uuid}")[0]["generation"])
-
-    def stock(self, uuid: str, **totals: int) -> None:
-        """Inventories with a ratio that single precision cannot hold."""
-        stock = {name: {"total": total, "allocation_ratio": 1.15, "reserved": 1} for name, total in totals.items()}
-        body = {"inventories": stock, "resource_provider_generation": self.generation(uuid)}
-        self.request("PUT", f"/resource_providers/{uuid}/inventories", body)
-
-    def claim(self, amounts: dict[str, dict[str, int]], kind: str = "INSTANCE", consumer: str = "", **more: Any) -> str:
-        """Allocations of a new consumer, or another set of one that is there."""
-        consumer = consumer or ids.new_uuid()
-        body = {
-            "allocations": {uuid: {"resources": held} for uuid, held in amounts.items()},
-            "project_id": "p1",
-            "user_id": "u1",
-            "consumer_generation": None,
-            "consumer_type": kind,
-            **more,
-        }
-        self.request("PUT", f"/allocations/{consumer}", body)
-        return consumer
-
-    def old_claim(self, provider: str, version: str, **more: str) -> str:
-        """Allocations as old clients write them."""
-        consumer = ids.new_uuid()
-        rows = [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]
-        self.request("PUT", f"/allocations/{consumer}", {"allocations": rows, **more}, version)
-        return consumer
+def old_claim(client: PlacementClient, provider: str, version: str, **more: str) -> str:
+    """Allocations as old clients write them."""
+    consumer = ids.new_uuid()
+    rows = [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]
+    client.ok("PUT", f"/allocations/{consumer}", {"allocations": rows, **more}, version=version)
+    return consumer
 
 
 @dataclass
@@ -102,7 +55,7 @@ class PlacementImport:
 
     def same(self, consumers: list[str]) -> int:
         """Assert that both services respond alike to all queries, and return the number of queries."""
-        rows = self.theirs.request("GET", "/resource_providers")[0]["resource_providers"]
+        rows = self.theirs.get("/resource_providers")["resource_providers"]
         paths = ["/resource_providers", "/traits?associated=true", "/resource_classes"]
         paths.append("/usages?project_id=p1&consumer_type=all")  # without a type theirs breaks on PostgreSQL
         paths += [f"/allocations/{consumer}" for consumer in consumers]
@@ -111,10 +64,11 @@ class PlacementImport:
             paths += [own, *(f"{own}/{part}" for part in PARTS)]
         paths += ["/allocation_candidates?resources=VCPU:1,CUSTOM_SLOT:1", "/allocation_candidates?resources=VCPU:5"]
         for path in paths:
-            (left, then), (right, now) = self.theirs.request("GET", path), self.ours.request("GET", path)
-            assert _sorted(left) == _sorted(right), path
-            if not TIMELESS.search(path) and not _bare(left):
-                assert then == now, path
+            left, right = self.theirs.request("GET", path), self.ours.request("GET", path)
+            assert (left.status, right.status) == (200, 200), path
+            assert _sorted(left.body) == _sorted(right.body), path
+            if not TIMELESS.search(path) and not _bare(left.body):
+                assert left.headers.get("last-modified") == right.headers.get("last-modified"), path
         return len(paths)
 
 
@@ -160,36 +114,37 @@ def move(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[PlacementIm
             return app(environ | prefix | {"kilonova.context": who}, start_response)
 
         at = f"http://127.0.0.1:{port}/placement"
-        theirs, ours = PlacementClient(SocketTransport(timeout=60.0), at), PlacementClient(WsgiTransport(as_admin), at)
+        inventory = {"allocation_ratio": 1.15, "reserved": 1}  # a ratio that single precision cannot hold
+        theirs, ours = PlacementClient(at, inventory=inventory), PlacementClient(at, WsgiTransport(as_admin))
         yield PlacementImport(theirs, ours, url("theirs"), config)
 
 
 def test_responses_match_the_source_after_each_import(move: PlacementImport) -> None:
     there = move.theirs
-    there.request("PUT", "/resource_classes/CUSTOM_SLOT")
-    there.request("PUT", "/traits/CUSTOM_RED")
+    there.ok("PUT", "/resource_classes/CUSTOM_SLOT")
+    there.ok("PUT", "/traits/CUSTOM_RED")
     host, other = there.provider("host", VCPU=101, MEMORY_MB=2048), there.provider("other", VCPU=20)
     numa = there.provider("numa", host, CUSTOM_SLOT=4)
     pool = there.provider("pool", DISK_GB=1000)
     for uuid, traits in ((host, ["CUSTOM_RED", "HW_CPU_X86_AVX2"]), (pool, ["MISC_SHARES_VIA_AGGREGATE"])):
         body: dict[str, Any] = {"traits": traits, "resource_provider_generation": there.generation(uuid)}
-        there.request("PUT", f"/resource_providers/{uuid}/traits", body)
+        there.ok("PUT", f"/resource_providers/{uuid}/traits", body)
         body = {"aggregates": [AGGREGATE], "resource_provider_generation": there.generation(uuid)}
-        there.request("PUT", f"/resource_providers/{uuid}/aggregates", body)
+        there.ok("PUT", f"/resource_providers/{uuid}/aggregates", body)
     consumers = [
         there.claim({host: {"VCPU": 4, "MEMORY_MB": 512}, numa: {"CUSTOM_SLOT": 1}, pool: {"DISK_GB": 10}}),
-        there.claim({host: {"VCPU": 2}}, "MIGRATION"),
+        there.claim({host: {"VCPU": 2}}, consumer_type="MIGRATION"),
         there.claim({other: {"VCPU": 3}}, project_id="p2"),
-        there.old_claim(other, "1.8", project_id="p1", user_id="u2"),
-        there.old_claim(other, "1.7"),
+        old_claim(there, other, "1.8", project_id="p1", user_id="u2"),
+        old_claim(there, other, "1.7"),
     ]
     move.bring()
     assert move.same(consumers) > 20
     first, second, third, *_ = consumers
     there.claim({other: {"VCPU": 5}}, consumer=first, consumer_generation=1)
-    there.request("DELETE", f"/allocations/{second}")
-    there.request("PUT", f"/resource_providers/{numa}", {"name": "renamed", "parent_provider_uuid": other})
-    there.request("DELETE", f"/resource_providers/{pool}")
+    there.ok("DELETE", f"/allocations/{second}")
+    there.ok("PUT", f"/resource_providers/{numa}", {"name": "renamed", "parent_provider_uuid": other})
+    there.ok("DELETE", f"/resource_providers/{pool}")
     there.stock(host, VCPU=50)
     consumers.append(there.claim({there.provider("new", host, VCPU=8): {"VCPU": 1}, host: {"VCPU": 1}}))
     move.bring()

@@ -7,72 +7,17 @@ import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from kilonova.core import ids, json
 from tests.databases import KINDS
-from tests.deploy.processes import Process, end
+from tests.deploy.placement_client import HEADERS, PlacementClient
 from tests.deploy.temporary_databases import databases
+from tests.support.processes import Process, end
 
 WRITERS, TURNS, HOT = 8, 10, 40
-HEADERS = {"X-Auth-Token": "admin", "OpenStack-API-Version": "placement 1.39", "Accept": "application/json"}
-
-
-@dataclass(frozen=True)
-class PlacementClient:
-    """An HTTP client of one Placement process."""
-
-    port: int
-
-    def connected(self) -> http.client.HTTPConnection:
-        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
-
-    def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        connection = self.connected()
-        data = None if body is None else json.dumps(body)
-        headers = HEADERS | ({} if data is None else {"Content-Type": "application/json"})
-        try:
-            connection.request(method, path, data, headers)
-            answer = connection.getresponse()
-            text = answer.read()
-        finally:
-            connection.close()
-        return answer.status, json.loads(text) if text else None
-
-    def ok(self, method: str, path: str, body: Any = None) -> Any:
-        status, document = self.request(method, path, body)
-        assert status < 300, (method, path, status, document)
-        return document
-
-    def provider(self, name: str, parent: str | None = None, **totals: int) -> str:
-        uuid = ids.new_uuid()
-        body = {"name": name, "uuid": uuid} | ({"parent_provider_uuid": parent} if parent else {})
-        self.ok("POST", "/resource_providers", body)
-        if totals:
-            stock = {name: {"total": total} for name, total in totals.items()}
-            path = f"/resource_providers/{uuid}/inventories"
-            self.ok("PUT", path, {"inventories": stock, "resource_provider_generation": 0})
-        return uuid
-
-    def claim(self, consumer: str, amounts: dict[str, int], generation: int | None = None) -> tuple[int, Any]:
-        return self.request(
-            "PUT",
-            f"/allocations/{consumer}",
-            {
-                "allocations": {uuid: {"resources": {"VCPU": amount}} for uuid, amount in amounts.items()},
-                "project_id": "p",
-                "user_id": "u",
-                "consumer_generation": generation,
-                "consumer_type": "INSTANCE",
-            },
-        )
-
-    def used(self, uuid: str) -> int:
-        return int(self.ok("GET", f"/resource_providers/{uuid}/usages")["usages"]["VCPU"])
 
 
 def _free_ports() -> tuple[int, int]:
@@ -102,7 +47,7 @@ def sides(
         stack.callback(end, processes)
         for process in processes:
             process.says("ready: ")
-        yield PlacementClient(ports[0]), PlacementClient(ports[1])
+        yield tuple(PlacementClient(f"http://127.0.0.1:{port}") for port in ports)
 
 
 def _in_threads(count: int, work: Callable[[int], None]) -> None:
@@ -133,13 +78,13 @@ def test_eight_writers_through_two_processes_each_read_what_they_wrote_through_t
         for turn in range(TURNS):
             there, here = sides[(n + turn) % 2], sides[(n + turn + 1) % 2]
             consumer = ids.new_uuid()
-            status, document = here.claim(consumer, {own[n]: 1, hot: 1})
+            status, document = here.try_claim({own[n]: {"VCPU": 1}, hot: {"VCPU": 1}}, consumer)
             if status == 204:
                 taken[n] += 1
             else:
                 assert (status, document["errors"][0]["code"]) == (409, "placement.undefined_code"), document
                 assert "exceed the capacity" in document["errors"][0]["detail"]
-                assert here.claim(consumer, {own[n]: 1})[0] == 204
+                here.claim({own[n]: {"VCPU": 1}}, consumer)
             assert own[n] in there.ok("GET", f"/allocations/{consumer}")["allocations"]
             summary = there.ok("GET", f"/allocation_candidates?resources=VCPU:1&in_tree={own[n]}")["provider_summaries"]
             assert summary[own[n]]["resources"]["VCPU"]["used"] == turn + 1
@@ -149,7 +94,7 @@ def test_eight_writers_through_two_processes_each_read_what_they_wrote_through_t
     for side in sides:
         assert side.used(hot) == HOT
         assert [side.used(uuid) for uuid in own] == [TURNS] * WRITERS
-        usages = side.ok("GET", "/usages?project_id=p")["usages"]["INSTANCE"]
+        usages = side.ok("GET", "/usages?project_id=p1")["usages"]["INSTANCE"]
         assert usages == {"consumer_count": WRITERS * TURNS, "VCPU": HOT + WRITERS * TURNS}
 
 
@@ -181,7 +126,7 @@ def test_every_kind_of_write_through_one_process_is_seen_through_the_other_at_on
         assert found(there, f"in_tree={child}") == 0
         there.ok("DELETE", f"/resource_providers/{child}")
         here.ok("DELETE", f"/traits/{trait}")
-        assert there.request("GET", f"/allocation_candidates?resources=VCPU:1&required={trait}")[0] == 400
+        assert there.status("GET", f"/allocation_candidates?resources=VCPU:1&required={trait}") == 400
 
 
 def test_a_slow_request_does_not_block_other_requests(sides: tuple[PlacementClient, PlacementClient]) -> None:
@@ -195,7 +140,7 @@ def test_a_slow_request_does_not_block_other_requests(sides: tuple[PlacementClie
     quick: list[bool] = []
 
     def slow() -> None:
-        connection = side.connected()
+        connection = http.client.HTTPConnection(side.url.removeprefix("http://"), timeout=60)
         begun.set()
         connection.request("GET", f"/allocation_candidates?{groups}&group_policy=none&in_tree_0={root}", None, HEADERS)
         answer = connection.getresponse()  # its head: the rest is only the way here

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-from contextlib import suppress
-from urllib.error import URLError
-from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
@@ -16,6 +13,7 @@ from kilonova.core import ids
 from tests.deploy.extra_processes import extra, free_port
 from tests.http.compute.cloud import BASE
 from tests.scenario.running_cloud import PLACEMENT
+from tests.support.monitoring import fetch
 from tests.support.waiting import wait_until
 
 __all__ = ["extra"]
@@ -38,10 +36,6 @@ def test_an_operator_releases_the_allocations_of_an_unknown_consumer(people, mon
 def test_a_conductor_serves_the_metrics_of_its_reconcilers(extra):
     port = free_port()
     extra.start("conductor", "--instance", "9", config=f"[prometheus]\nconductor_port = {port - 8}\n").says("ready: ")
-
-    def metrics():
-        with suppress(URLError), build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}/metrics") as response:
-            return response.read().decode()
-        return ""
-
-    assert wait_until(lambda: 'kilonova_reconciler_pending_findings{reconciler="guests"}' in metrics(), 120)
+    assert wait_until(
+        lambda: 'kilonova_reconciler_pending_findings{reconciler="guests"}' in fetch(port, "/metrics")[1], 120
+    )

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -15,9 +13,8 @@ import pytest
 
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.faults.load_during_fault import SECONDS
-from tests.http.compute.cloud import ComputeClient
 from tests.scenario.running_cloud import create, wait_for_status
-from tests.upgrade.keep import people
+from tests.support.cloud_process import NETWORKS, CloudProcess, up
 
 pytestmark = pytest.mark.full
 
@@ -29,77 +26,38 @@ service_down_time = 25
 DOWN_AFTER = 25
 
 
-class FakeTimeCloud:
-    """`kilonova up` with a clock that a test sets."""
-
-    def __init__(self, place: Path) -> None:
-        self._offset, self._state = place / "offset", place / "state"
-        self.set("+0")
-        (place / "kilonova.conf").write_text(CONFIG)
-        lies = {
-            **WITH_FAKETIME,
-            "FAKETIME_TIMESTAMP_FILE": str(self._offset),
-            "FAKETIME_NO_CACHE": "1",
-        }
-        command = [
-            "up",
-            "--state-dir",
-            str(self._state),
-            "--port",
-            "0",
-            "--hosts",
-            "2",
-            "--private-cidr",
-            "127.100.0.0/16",
-            "--config-file",
-            str(place / "kilonova.conf"),
-        ]
-        self.process = subprocess.Popen(
-            [sys.executable, "-m", "kilonova.cmd.main", *command],
-            env=os.environ | lies,
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        assert self.process.stdout is not None
-        assert any(line.startswith("ready") for line in self.process.stdout)
-
-    def set(self, offset: str) -> None:
-        """Seconds that the clock is ahead of the right time, with a sign."""
-        self._offset.write_text(f"{offset}\n")
-
-    def login(self) -> ComputeClient:
-        """A new token of demo's."""
-        return people(self._state)[1]
-
-
 @pytest.fixture
-def jumping(tmp_path: Path) -> Iterator[FakeTimeCloud]:
+def jumping(tmp_path: Path) -> Iterator[CloudProcess]:
+    """A cloud whose clock is ahead by the seconds in the file `offset`."""
     if FAKETIME is None:
         pytest.skip("libfaketime is not installed")
-    made = FakeTimeCloud(tmp_path)
-    yield made
-    made.process.kill()  # libfaketime sometimes swallows a signal that is to be handled
-    made.process.wait()
+    (tmp_path / "offset").write_text("+0\n")
+    (tmp_path / "kilonova.conf").write_text(CONFIG)
+    faked = WITH_FAKETIME | {"FAKETIME_TIMESTAMP_FILE": str(tmp_path / "offset"), "FAKETIME_NO_CACHE": "1"}
+    options = ("--hosts", "2", *NETWORKS, "--config-file", str(tmp_path / "kilonova.conf"))
+    # libfaketime sometimes swallows a signal that is to be handled
+    with up(tmp_path / "state", *options, end=signal.SIGKILL, env=os.environ | faked) as cloud:
+        yield cloud
 
 
-def test_servers_are_made_while_the_clock_jumps_by_a_day(jumping: FakeTimeCloud) -> None:
-    made = [create(jumping.login(), networks="none")]
+def test_servers_are_made_while_the_clock_jumps_by_a_day(jumping: CloudProcess, tmp_path: Path) -> None:
+    made = [create(jumping.login("demo"), networks="none")]
     for offset in ("+86400", "+0", "-86400"):
-        jumping.set(offset)
-        demo = jumping.login()
+        (tmp_path / "offset").write_text(f"{offset}\n")
+        demo = jumping.login("demo")
         made.append(create(demo, networks="none"))
         now = datetime.now(UTC) + timedelta(seconds=int(offset))
         shown = datetime.fromisoformat(demo.get(f"/servers/{made[-1]}")["server"]["created"])
         assert abs(now - shown) < timedelta(minutes=1)
         for server in made:
             wait_for_status(demo, server, "ACTIVE")
-        services = jumping.login().get("/os-availability-zone")["availabilityZoneInfo"]
+        services = jumping.login("demo").get("/os-availability-zone")["availabilityZoneInfo"]
         assert all(zone["zoneState"]["available"] for zone in services)
 
 
 @pytest.mark.skipif(SECONDS < DOWN_AFTER, reason="the process has to stand still for longer than service_down_time")
-def test_hosts_are_up_at_once_after_the_process_stood_still(jumping: FakeTimeCloud) -> None:
-    demo = jumping.login()
+def test_hosts_are_up_at_once_after_the_process_stood_still(jumping: CloudProcess) -> None:
+    demo = jumping.login("demo")
     jumping.process.send_signal(signal.SIGSTOP)
     time.sleep(DOWN_AFTER + 2)
     jumping.process.send_signal(signal.SIGCONT)

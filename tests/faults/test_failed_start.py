@@ -6,7 +6,6 @@ import os
 import shutil
 import socket
 import subprocess
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,6 +14,8 @@ import pytest
 
 from kilonova import __version__
 from tests.faults.small_disk import small_disk
+from tests.support.cloud_process import NETWORKS, up
+from tests.support.processes import KILONOVA
 
 CLOUDS = ("one", "other")
 
@@ -24,18 +25,9 @@ def clouds(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """State directories of two clouds that were stopped; not to be changed."""
     place = tmp_path_factory.mktemp("clouds")
     for name in CLOUDS:
-        command = ["up", "--state-dir", str(place / name), "--port", "0", "--hosts", "1", "--detach"]
-        networks = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
-        for words in ([*command, *networks], ["down", "--state-dir", str(place / name)]):
-            done = kilonova(*words)
-            assert done.returncode == 0, done.stderr
+        with up(place / name, "--hosts", "1", *NETWORKS) as cloud:
+            assert cloud.stop() == 0
     return place
-
-
-def kilonova(*words: str, **more: object) -> subprocess.CompletedProcess[str]:
-    """The command, to its end."""
-    command = [sys.executable, "-m", "kilonova.cmd.main", *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, **more)  # type: ignore[call-overload,no-any-return]
 
 
 @dataclass(frozen=True)
@@ -122,7 +114,7 @@ def contents(place: Path) -> dict[str, object]:
 def start(state: Path, *options: str, before: tuple[str, ...] = ()) -> subprocess.CompletedProcess[str]:
     """`kilonova up`, called by another command where one is given."""
     port = () if "--port" in options else ("--port", "0")
-    command = [*before, sys.executable, "-m", "kilonova.cmd.main", "up", "--state-dir", str(state), *port, *options]
+    command = [*before, *KILONOVA, "up", "--state-dir", str(state), *port, *options]
     environ = {**os.environ, "PYTHONPATH": os.getcwd()}
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, cwd=state, env=environ)
 

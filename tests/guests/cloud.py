@@ -7,26 +7,25 @@ import os
 import re
 import socket
 import subprocess
-import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from kilonova.http.transport import SocketTransport
 from kilonova.rootless.client import RootlessNamespace
-from tests.http.compute.cloud import BASE, ComputeClient, login
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario import running_cloud
 from tests.scenario.running_cloud import NETWORK
+from tests.support.cloud_process import CloudProcess
+from tests.support.processes import KILONOVA
 from tests.support.waiting import wait_until
 
 T = TypeVar("T")
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "120"))
 """Seconds after which any waiting fails."""
-KILONOVA = (sys.executable, "-m", "kilonova.cmd.main")
 _SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
 
 
@@ -41,20 +40,11 @@ def output(command: Sequence[str | Path]) -> str:
     return done.stdout.strip()
 
 
-class _Transport(SocketTransport):
-    """Sends the requests of a `Client` to the cloud's present port."""
-
-    url = BASE
-
-    def send(self, method: str, url: str, *arguments: Any, **options: Any) -> Any:
-        return super().send(method, url.replace(BASE, self.url, 1), *arguments, **options)
-
-
 class GuestCloud:
     """`kilonova up --guests qemu` in a process of its own. The functions of `stage` work with `admin` and `demo`."""
 
     def __init__(self, directory: Path, options: Sequence[str]) -> None:
-        self.directory, self._options, self._transport = directory, options, _Transport()
+        self.directory, self._options, self.control_plane = directory, options, CloudProcess(directory)
         self.guests: list[Guest] = []
 
     def start(self) -> None:
@@ -64,13 +54,12 @@ class GuestCloud:
         self.start_seconds = time.monotonic() - began
         process = json.loads((self.directory / "process.json").read_bytes())
         self.pid: int = process["pid"]
-        self.url = self._transport.url = process["url"]
-        self.secrets: Mapping[str, str] = json.loads((self.directory / "secrets.json").read_bytes())
+        self.url = process["url"]
         self.admin, self.demo = self.login("admin"), self.login("demo")
 
     def login(self, user: str) -> ComputeClient:
         """A client of admin, demo or alt_demo."""
-        return login(self._transport, user, user, self.secrets[f"{user}_password"])
+        return self.control_plane.login(user, "2.1")
 
     def command(self, *words: str | Path) -> list[str | Path]:
         """The command line of `kilonova` for this cloud."""

@@ -13,8 +13,9 @@ from kilonova.virt.driver import Passwords, Quiescing
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains
 from tests.guests import boot_sector
-from tests.guests.cloud import KILONOVA, PATIENCE, output, wait_long
+from tests.guests.cloud import PATIENCE, output, wait_long
 from tests.guests.harnesses import Hosts
+from tests.support.processes import KILONOVA
 
 CELL = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, min(os.sched_getaffinity(0))),))
 PINNED = dump_guest(GuestTopology((CELL,), "dedicated"))

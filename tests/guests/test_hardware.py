@@ -28,8 +28,9 @@ from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.guests import boot_sector
-from tests.guests.cloud import KILONOVA, output, wait_long
+from tests.guests.cloud import output, wait_long
 from tests.guests.harnesses import Hosts
+from tests.support.processes import KILONOVA
 
 HOST = "one"
 ROWS = properties.ROWS

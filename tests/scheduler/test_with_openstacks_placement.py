@@ -21,9 +21,9 @@ from kilonova.http.transport import SocketTransport
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.deploy import peers
-from tests.deploy.processes import end
 from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec
 from tests.scheduler.in_process_placement import add_host
+from tests.support.processes import end
 
 pytestmark = pytest.mark.integration
 

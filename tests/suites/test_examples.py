@@ -13,11 +13,11 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from tests.scenario.cloud_command import Command, call, login
 from tests.suites.clients import cloud
 from tests.suites.environment import guarded
 from tests.suites.openstack_client import client
 from tests.suites.programs import TOOLS, Shell, program
+from tests.support.cloud_process import CloudProcess, call, login
 from tools.distribution import ROOT
 
 __all__ = ["cloud"]
@@ -26,15 +26,15 @@ DEBIAN_GO_PACKAGES: Final = Path("/usr/share/gocode")
 ASKED_FOR: Final = pytest.mark.skipif(not (ROOT / ".venv-examples").exists(), reason="takes long: make examples")
 
 
-def example(name: str, cloud: Command) -> Shell:
+def example(name: str, cloud: CloudProcess) -> Shell:
     """A shell in a copy of an example, after `eval "$(kilonova env)"`."""
     state = shutil.ignore_patterns(".terraform*", "*.tfstate*")
     folder = shutil.copytree(ROOT / "examples" / name, cloud.state_dir.with_name(name), ignore=state)
     environment = guarded(ANSIBLE_HOME=folder, LC_ALL="C.UTF-8", CHECKPOINT_DISABLE="1")
-    return Shell(folder, environment, cloud.run("env", "--state-dir", str(cloud.state_dir)))
+    return Shell(folder, environment, cloud.run("env"))
 
 
-def servers(cloud: Command) -> Any:
+def servers(cloud: CloudProcess) -> Any:
     token, endpoints = login(cloud.cloud("kilonova"))
     return call(f"{endpoints['compute']}/servers/detail", token=token)[1]["servers"]
 
@@ -55,7 +55,7 @@ def local_provider(mirror: Path) -> list[str]:
     return [f"-plugin-dir={mirror}"]
 
 
-def test_openstacksdk_creates_resizes_and_deletes_a_server(cloud: Command) -> None:
+def test_openstacksdk_creates_resizes_and_deletes_a_server(cloud: CloudProcess) -> None:
     printed = example("openstacksdk", cloud)(client() / "python", "server.py")
     assert "from-python is ACTIVE at 127.100." in printed
     assert "is now m1.small\nIts actions, newest first: confirmResize, resize, create" in printed
@@ -63,7 +63,7 @@ def test_openstacksdk_creates_resizes_and_deletes_a_server(cloud: Command) -> No
 
 
 @ASKED_FOR
-def test_terraform_applies_finds_no_drift_resizes_and_destroys(cloud: Command, tmp_path: Path) -> None:
+def test_terraform_applies_finds_no_drift_resizes_and_destroys(cloud: CloudProcess, tmp_path: Path) -> None:
     terraform, shell = program("tofu", "terraform"), example("terraform", cloud)
     (shell.folder / "terraform.tfvars").write_text(f'public_key_file = "{write_public_key(tmp_path)}"\n')
     shell(terraform, "fmt", "-check")
@@ -78,7 +78,7 @@ def test_terraform_applies_finds_no_drift_resizes_and_destroys(cloud: Command, t
 
 
 @ASKED_FOR
-def test_ansible_creates_a_server_once_and_deletes_it(cloud: Command, tmp_path: Path) -> None:
+def test_ansible_creates_a_server_once_and_deletes_it(cloud: CloudProcess, tmp_path: Path) -> None:
     playbook, shell = program("ansible-playbook"), example("ansible", cloud)
     create = (playbook, "create.yml", "-e", f"public_key_file={write_public_key(tmp_path)}")
     assert "database is ACTIVE at 127.100." in shell(*create)
@@ -89,7 +89,7 @@ def test_ansible_creates_a_server_once_and_deletes_it(cloud: Command, tmp_path: 
 
 
 @ASKED_FOR
-def test_gophercloud_creates_a_server(cloud: Command) -> None:
+def test_gophercloud_creates_a_server(cloud: CloudProcess) -> None:
     go, shell = program("go"), example("gophercloud", cloud)
     if (DEBIAN_GO_PACKAGES / "src/github.com/gophercloud/gophercloud").exists():
         printed = shell(go, "run", ".", GO111MODULE="off", GOPATH=DEBIAN_GO_PACKAGES)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.scenario.cloud_command import Command
 from tests.suites.clients import cloud, run_openstack_commands
+from tests.support.cloud_process import CloudProcess
 
 __all__ = ["cloud"]
 
@@ -32,7 +32,7 @@ kilonova project cleanup --auto-approve --auth-project
 """
 
 
-def test_a_script_gets_through_and_leaves_nothing(cloud: Command) -> None:
+def test_a_script_gets_through_and_leaves_nothing(cloud: CloudProcess) -> None:
     commands = COMMANDS.strip().splitlines()
     ran = dict(zip(commands, run_openstack_commands(cloud, commands), strict=True))
     assert {command: output for command, (code, output) in ran.items() if code} == {}

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.scenario.cloud_command import NETWORKS, Command, call, login
 from tests.suites.openstack_client import ROOT, client
+from tests.support.cloud_process import NETWORKS, CloudProcess, call, login, up
 
 SCRIPT = ROOT / "examples/scheduler-checks.sh"
 CONFIG = """
@@ -26,21 +26,16 @@ enabled_filters = ComputeFilter,ImagePropertiesFilter,SameHostFilter
 
 
 @pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
+def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudProcess]:
     client()
     directory = tmp_path_factory.mktemp("checks")
     config = directory / "kilonova.conf"
     config.write_text(CONFIG)
-    made = Command(directory / "state")
-    try:
-        lines = made.up("--hosts", "2", "--config-file", str(config), *NETWORKS)
-        assert lines[-1].startswith("ready"), made.said()
+    with up(directory / "state", "--hosts", "2", "--config-file", str(config), *NETWORKS) as made:
         yield made
-    finally:
-        made.close()
 
 
-def created(cloud: Command, **hints: Any) -> dict[str, Any]:
+def created(cloud: CloudProcess, **hints: Any) -> dict[str, Any]:
     """A server of the administrator's, when nothing is done to it any more."""
     token, endpoints = login(cloud.cloud("kilonova-admin"))
     compute = endpoints["compute"]
@@ -59,7 +54,7 @@ def created(cloud: Command, **hints: Any) -> dict[str, Any]:
     raise AssertionError("the server is being built for ever")
 
 
-def checked(cloud: Command, server: str) -> tuple[int, str]:
+def checked(cloud: CloudProcess, server: str) -> tuple[int, str]:
     """Exit code and output of the script."""
     environment = {key: value for key, value in os.environ.items() if not key.startswith("OS_")}
     environment |= {
@@ -73,7 +68,7 @@ def checked(cloud: Command, server: str) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def test_every_scheduling_stage_is_found_for_a_running_server(cloud: Command) -> None:
+def test_every_scheduling_stage_is_found_for_a_running_server(cloud: CloudProcess) -> None:
     server = created(cloud)
     assert server["status"] == "ACTIVE", server
     host = server["OS-EXT-SRV-ATTR:host"]
@@ -96,7 +91,7 @@ def test_every_scheduling_stage_is_found_for_a_running_server(cloud: Command) ->
         assert words in text, f"{words} is not in:\n{text}"
 
 
-def test_the_cause_is_named_for_a_server_without_a_host(cloud: Command) -> None:
+def test_the_cause_is_named_for_a_server_without_a_host(cloud: CloudProcess) -> None:
     server = created(cloud, same_host=ids.new_uuid())
     assert server["status"] == "ERROR"
     code, text = checked(cloud, server["id"])
@@ -111,7 +106,7 @@ def test_the_cause_is_named_for_a_server_without_a_host(cloud: Command) -> None:
         assert words in text, f"{words} is not in:\n{text}"
 
 
-def test_an_unknown_server_is_a_usage_error(cloud: Command) -> None:
+def test_an_unknown_server_is_a_usage_error(cloud: CloudProcess) -> None:
     code, text = checked(cloud, ids.new_uuid())
     assert code == 2
     assert "There is no server" in text

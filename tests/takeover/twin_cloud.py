@@ -7,8 +7,8 @@ from contextlib import redirect_stderr, redirect_stdout
 
 from kilonova.cmd.main import main
 from kilonova.http.transport import SocketTransport
-from tests.scenario.cloud_command import Command, login
 from tests.support.api_client import send
+from tests.support.cloud_process import CloudProcess, login
 from tests.support.waiting import wait_until
 
 _VERSIONS = {"compute": "2.96", "placement": "1.39", "block-storage": None, "network": None, "image": None}
@@ -21,11 +21,10 @@ def run_command(*words):
     return code, printed.getvalue()
 
 
-class TwinCloud(Command):
+class TwinCloud(CloudProcess):
     def start(self, *options):
         """Start the twin, and return what it has printed."""
-        lines = self.up(*map(str, options))
-        assert "".join(lines[-1:]).startswith("ready"), self.said()
+        lines = super().start(*map(str, options))
         self._token, self._urls = login(self.cloud("kilonova-admin"))
         return "\n".join(lines)
 

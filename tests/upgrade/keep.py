@@ -13,19 +13,14 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from kilonova import __version__
-from kilonova.clients.rest import Body
-from kilonova.http.transport import SocketTransport
-from tests.http.compute.cloud import BASE, ComputeClient, login
+from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.running_cloud import (
     IMAGE,
     NETWORK,
@@ -40,12 +35,13 @@ from tests.scenario.running_cloud import (
     wait_for_status,
     wait_for_volume_status,
 )
+from tests.support import cloud_process
+from tests.support.cloud_process import NETWORKS, CloudProcess
 from tests.support.waiting import wait_until
 from tools.released import RELEASES, environment_of, export
 
 SNAPSHOT = "kept"
 HOST = "laptop"  # the name of the machine in the databases
-LATEST = "2.96"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 _LEFT_OUT = frozenset(("lock", "kilonova.log", "process.json", "kilonova.conf"))
 _UP = (
@@ -54,36 +50,9 @@ _UP = (
 )
 
 
-class ToProcess:
-    """A transport to a cloud that listens; requests name the address that `Client` has."""
-
-    def __init__(self, url: str) -> None:
-        self._url, self._socket = url, SocketTransport()
-
-    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> tuple[int, dict[str, str], bytes]:
-        """See `clients.rest.Transport`."""
-        return self._socket.send(method, url.replace(BASE, self._url, 1), headers, body)
-
-
-@contextmanager
-def up(state: Path, end: signal.Signals, *options: str) -> Iterator[None]:
-    """`kilonova up`, ready; it gets the signal `end` afterwards."""
-    command = [sys.executable, "-c", _UP, "up", "--state-dir", str(state), "--port", "0", "--hosts", "3", *options]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            assert process.stdout is not None
-            assert any(line.startswith("ready") for line in process.stdout), "it did not start"
-            yield
-        finally:
-            process.send_signal(end)
-
-
-def people(state: Path) -> tuple[ComputeClient, ComputeClient]:
-    """`admin` and `demo`."""
-    transport: Any = ToProcess(json.loads((state / "process.json").read_text())["url"])
-    secrets = json.loads((state / "secrets.json").read_text())
-    admin = login(transport, "admin", "admin", secrets["admin_password"])
-    return admin.at(LATEST), login(transport, "demo", "demo", secrets["demo_password"]).at(LATEST)
+def up(state: Path, *options: str, end: int = signal.SIGTERM):
+    """Return a context that runs `kilonova up` as on the machine of the recordings."""
+    return cloud_process.up(state, "--hosts", "3", *options, end=end, command=[sys.executable, "-c", _UP])
 
 
 def furnish(admin: ComputeClient, demo: ComputeClient) -> dict[str, str]:
@@ -211,18 +180,14 @@ def interrupt(admin: ComputeClient, demo: ComputeClient, work: dict[str, str]) -
     return work
 
 
-def save_files(place: Path, demo: ComputeClient) -> None:
+def save_files(cloud: CloudProcess, place: Path, demo: ComputeClient) -> None:
     """Make a backup, a snapshot and both kinds of recordings with the commands of the release."""
-
-    def run(*words: str | Path) -> None:
-        subprocess.run([sys.executable, "-c", _UP, *words, "--state-dir", place / "state"], check=True)
-
-    run("backup", place / "backup")
-    run("snapshot", "save", SNAPSHOT)
-    run("record", place / "scheduling.json")
-    run("calls", "start")
-    delete(people(place / "state")[1], boot(demo, name="recorded")["id"])
-    run("calls", "save", place / "calls.json")
+    cloud.run("backup", place / "backup")
+    cloud.run("snapshot", "save", SNAPSHOT)
+    cloud.run("record", place / "scheduling.json")
+    cloud.run("calls", "start")
+    delete(cloud.login("demo"), boot(demo, name="recorded")["id"])
+    cloud.run("calls", "save", place / "calls.json")
 
 
 def keep(archive: Path) -> None:
@@ -230,17 +195,16 @@ def keep(archive: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="kilonova-", dir="/tmp") as folder:  # the cell registry has this path
         place = Path(folder)
         state, slow = place / "state", place / "slow.conf"
-        networks = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
         delays = "".join(f"{name}_delay = 60\n" for name in ("spawn", "destroy", "power", "disk", "snapshot"))
         slow.write_text(f"[simulated]\n{delays}migration_speed = 1\n")
-        with up(state, signal.SIGTERM, *networks):
-            admin, demo = people(state)
+        with up(state, *NETWORKS) as cloud:
+            admin, demo = cloud.login("admin"), cloud.login("demo")
             made = furnish(admin, demo)
             work = begin_work(demo)
             expected: dict[str, Any] = {"made": made, "seen": seen(demo)}
-            save_files(place, demo)
-        with up(state, signal.SIGKILL, "--config-file", str(slow)):
-            expected["work"] = interrupt(*people(state), work)
+            save_files(cloud, place, demo)
+        with up(state, "--config-file", str(slow), end=signal.SIGKILL) as cloud:
+            expected["work"] = interrupt(cloud.login("admin"), cloud.login("demo"), work)
         slow.unlink()
         (place / "expected.json").write_text(json.dumps(expected, indent=1))
         archive.parent.mkdir(parents=True, exist_ok=True)

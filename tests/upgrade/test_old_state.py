@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import lzma
 import re
-import signal
 from collections.abc import Iterator, Set
 from dataclasses import dataclass
 from typing import Any
@@ -24,7 +23,7 @@ from tests.scenario.running_cloud import (
     wait_for_volume_status,
 )
 from tests.support.waiting import wait_until
-from tests.upgrade.keep import SNAPSHOT, people, seen, up
+from tests.upgrade.keep import SNAPSHOT, seen, up
 from tests.upgrade.released_state import unpack
 from tools.released import RELEASES, release_names
 
@@ -52,8 +51,8 @@ class Opened:
 def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
     place = tmp_path_factory.mktemp("old")
     expected = unpack(request.param, place)
-    with up(place / "state", signal.SIGTERM):
-        admin, demo = people(place / "state")
+    with up(place / "state") as cloud:
+        admin, demo = cloud.login("admin"), cloud.login("demo")
         yield Opened(demo, admin, expected)
 
 
@@ -179,10 +178,10 @@ def test_everything_can_be_used_and_deleted(old: Opened) -> None:
 @pytest.mark.parametrize("release", WITH_ALL_FILES)
 def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, capsys):
     expected, state = unpack(release, tmp_path), tmp_path / "state"
-    with up(state, signal.SIGTERM):
+    with up(state) as cloud:
         assert main(["snapshot", "restore", SNAPSHOT, "--state-dir", str(state)]) == 0
-        assert_seen(people(state)[1], expected)
-        assert_has_load_balancers(people(state)[1])
+        assert_seen(cloud.login("demo"), expected)
+        assert_has_load_balancers(cloud.login("demo"))
         assert main(["calls", "replay", str(tmp_path / "calls.json"), "--state-dir", str(state)]) == 0
     capsys.readouterr()
     assert main(["replay", str(tmp_path / "scheduling.json")]) == 0
@@ -194,8 +193,8 @@ def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, c
 def test_a_backup_is_restored(release, tmp_path):
     expected, state = unpack(release, tmp_path), tmp_path / "restored"
     assert main(["restore", str(tmp_path / "backup"), "--state-dir", str(state)]) == 0
-    with up(state, signal.SIGTERM):
-        demo = people(state)[1]
+    with up(state) as cloud:
+        demo = cloud.login("demo")
         assert_seen(demo, expected)
         act(demo, expected["made"]["off"], "os-start")
         wait_for_status(demo, expected["made"]["off"], "ACTIVE", 60)

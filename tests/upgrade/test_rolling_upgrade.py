@@ -2,7 +2,6 @@
 
 import json
 import os
-import signal
 from collections import Counter
 from contextlib import ExitStack
 
@@ -10,7 +9,6 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.deploy.deployment import HOSTS, POOL, deployment
-from tests.deploy.processes import command, end
 from tests.deploy.temporary_databases import databases
 from tests.deploy.users_and_invariants import FLAVOR, DeploymentUsers, wait_until_consistent
 from tests.scenario.running_cloud import (
@@ -23,7 +21,8 @@ from tests.scenario.running_cloud import (
     wait_for_status,
     wait_for_volume_status,
 )
-from tests.upgrade.keep import people, up
+from tests.support.processes import command, end
+from tests.upgrade.keep import up
 from tools.released import environment_of, release_names
 
 PATIENCE = 90
@@ -88,9 +87,9 @@ def test_what_the_old_version_writes_after_db_sync_is_counted_by_the_new_one(rel
         with ExitStack() as old:
             with pytest.MonkeyPatch.context() as patch:
                 use_release(patch, code_of(release))
-                old.enter_context(up(state, signal.SIGTERM, "--config-file", str(config)))
+                cloud = old.enter_context(up(state, "--config-file", str(config)))
                 environment = dict(os.environ)
-            demo = people(state)[1]
+            demo = cloud.login("demo")
             servers = [boot(demo, "42") for _ in range(2)]
             assert main(["db", "sync", "--config-file", str(config)]) == 0
             assert ("stop all old conductors" in capsys.readouterr().err) == (release == "66f92a6")
@@ -102,8 +101,8 @@ def test_what_the_old_version_writes_after_db_sync_is_counted_by_the_new_one(rel
             assert stale == (
                 {"quota_usages", "instance_addresses", "project_usages"} if release == "66f92a6" else set()
             )
-        with up(state, signal.SIGTERM, "--config-file", str(config)):
-            admin, demo = people(state)
+        with up(state, "--config-file", str(config)) as cloud:
+            admin, demo = cloud.login("admin"), cloud.login("demo")
             assert_derived_data(admin, demo, 5)
             for server in servers[:4]:
                 delete(demo, server)

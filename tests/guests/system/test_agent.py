@@ -15,12 +15,12 @@ import pytest
 from kilonova.virt.libvirt.host.hypervisor import run_locally
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import Deployment, deployment
-from tests.deploy.processes import ROOT, Process, end
 from tests.deploy.users_and_invariants import DeploymentUsers
-from tests.guests.cloud import KILONOVA, PATIENCE, output, wait_long
+from tests.guests.cloud import PATIENCE, output, wait_long
 from tests.guests.system.machines import QEMU_USER, Machine, connect_by_ssh, two_machines
 from tests.rabbitmq import broker
 from tests.scenario.running_cloud import create, delete, wait_for_status
+from tests.support.processes import KILONOVA, ROOT, Process, end
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
 

@@ -15,10 +15,11 @@ from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Devices, Inventory, RemoteConsoles, Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.live_migration import LiveMigration
-from tests.guests.cloud import KILONOVA, output
+from tests.guests.cloud import output
 from tests.guests.conformance_harness import NEED_LINUX, harness_for_rule
 from tests.guests.system.harnesses import SystemHosts, system_hosts
 from tests.guests.system.machines import QEMU_USER
+from tests.support.processes import KILONOVA
 
 pytestmark = pytest.mark.root
 

@@ -39,7 +39,7 @@ def modules() -> list[str]:
 def configure(cloud: GuestCloud, folder: Path) -> None:
     """Add the second image that tempest needs, and write tempest.conf."""
     cloud.kilonova("image", "tiny", "--name=other")
-    write_settings(folder, cloud.admin, cloud.url, cloud.secrets["admin_password"], cloud.image)
+    write_settings(folder, cloud.admin, cloud.url, cloud.control_plane.password("admin"), cloud.image)
     settings = RawConfigParser()
     settings.read(folder / "tempest.conf")
     settings.read_string(

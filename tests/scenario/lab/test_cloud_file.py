@@ -18,11 +18,11 @@ from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
 from kilonova.http.transport import WsgiTransport
 from tests.http.compute.cloud import login
-from tests.scenario.cloud_command import Command, call
-from tests.scenario.cloud_command import login as log_in
 from tests.scenario.lab_clouds import LAB, lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import command, start_listening_cloud
 from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME, settings, wait_for_status
+from tests.support.cloud_process import CloudProcess, call
+from tests.support.cloud_process import login as log_in
 
 EXAMPLE = (Path(__file__).parents[3] / "examples/cloud.yaml").read_text()
 UBUNTU, EXTERNAL = "5d4c1e9a-7b52-4a0e-9f3c-2a6b8d1e0f24", "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
@@ -211,7 +211,7 @@ def test_up_refuses_a_mistake_before_it_erases_anything_and_remembers_a_good_fil
     good, bad = tmp_path / "good.yaml", tmp_path / "bad.yaml"
     good.write_text(EXAMPLE)
     bad.write_text(EXAMPLE.replace("hw:cpu_sockets: 1", "hw:cpu_sockets: many"))
-    with closing(Command(tmp_path / "state")) as cloud:
+    with closing(CloudProcess(tmp_path / "state")) as cloud:
         assert "with 5 simulated hypervisors" in cloud.up("--cloud-file", str(good))[0], cloud.said()
         assert cloud.stop() == 0
         before = dump(cloud.state_dir)
@@ -266,7 +266,7 @@ def assert_refused_and_kept(tmp_path, text, said, *options):
     if text:
         (file := tmp_path / "cloud.yaml").write_text(text)
         options += ("--cloud-file", str(file))
-    with closing(Command(tmp_path / "state")) as cloud:
+    with closing(CloudProcess(tmp_path / "state")) as cloud:
         assert cloud.up()
         assert cloud.stop() == 0
         secrets = (cloud.state_dir / "secrets.json").read_text()

@@ -16,11 +16,9 @@ import pytest
 from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.background_load import generate_load
 from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME
+from tests.support.cloud_process import NETWORKS, up
 from tests.support.waiting import wait_until
-from tests.upgrade.keep import people, up
 from tests.upgrade.released_state import unpack
-
-NETWORKS = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
 
 
 def command(*words: object) -> subprocess.CompletedProcess[str]:
@@ -34,8 +32,8 @@ def backups(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
     """Two backups of a cloud under load, taken at different times. The cloud itself is deleted."""
     place = tmp_path_factory.mktemp("backup")
     made = [place / "first", place / "second"]
-    with up(place / "state", signal.SIGKILL, *NETWORKS):
-        admin, demo = people(place / "state")
+    with up(place / "state", "--hosts", "3", *NETWORKS, end=signal.SIGKILL) as cloud:
+        admin, demo = cloud.login("admin"), cloud.login("demo")
         admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}})
         with generate_load(demo):
             for path in made:
@@ -67,8 +65,8 @@ def test_a_backup_of_a_busy_cloud_is_a_cloud_without_contradictions(
 ) -> None:
     done = command("restore", backups[which], "--state-dir", tmp_path / "state")
     assert done.returncode == 0, done.stderr
-    with up(tmp_path / "state", signal.SIGTERM):
-        admin, demo = people(tmp_path / "state")
+    with up(tmp_path / "state") as cloud:
+        admin, demo = cloud.login("admin"), cloud.login("demo")
         servers = settled(demo)
         assert servers
         ports = admin.get("/ports", service=NETWORK)["ports"]
@@ -113,7 +111,7 @@ def refused(*words: object) -> str:
 
 
 def test_restore_refuses_a_running_cloud_and_a_directory_that_is_not_empty(backups: list[Path], tmp_path: Path) -> None:
-    with up(tmp_path / "state", signal.SIGTERM, *NETWORKS):
+    with up(tmp_path / "state", "--hosts", "3", *NETWORKS):
         assert "is in use by process" in refused("restore", backups[0], "--state-dir", tmp_path / "state")
     assert "is not empty" in refused("restore", backups[0], "--state-dir", tmp_path / "state")
 

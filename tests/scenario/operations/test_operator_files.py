@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.cmd.main import main
-from tests.scenario.cloud_command import NETWORKS, Command, call, login
+from tests.support.cloud_process import NETWORKS, CloudProcess, call, login
 from tests.support.waiting import wait_until
 
 CONFIG = """[DEFAULT]
@@ -45,7 +45,7 @@ def cloud(tmp_path_factory):
     folder = tmp_path_factory.mktemp("operator")
     (folder / "nova.conf").write_text(CONFIG.format(folder=folder))
     (folder / "policy.yaml").write_text('"os_compute_api:server:create": "!"\n')
-    command = Command(folder / "state$x")
+    command = CloudProcess(folder / "state$x")
     try:
         command.lines = command.up(*NETWORKS, "--config-file", str(folder / "nova.conf"))
         assert command.lines, command.said()

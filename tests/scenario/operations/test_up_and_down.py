@@ -15,12 +15,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.scenario.cloud_command import NETWORKS, Command, call, login
+from tests.support.cloud_process import NETWORKS, CloudProcess, call, login
 
 
 @pytest.fixture
-def command(tmp_path: Path) -> Iterator[Command]:
-    made = Command(tmp_path / "state")
+def command(tmp_path: Path) -> Iterator[CloudProcess]:
+    made = CloudProcess(tmp_path / "state")
     yield made
     made.close()
 
@@ -30,10 +30,9 @@ def scoped(cloud: dict[str, Any]) -> dict[str, Any]:
     return {**cloud, "auth": {"project_name": "", "project_domain_id": "", **cloud["auth"]}}
 
 
-def test_from_nothing_to_a_cloud_that_each_client_file_opens_and_back(command: Command) -> None:
-    lines = command.up("--hosts", "2", *NETWORKS)
-    assert lines[-1].startswith("ready"), command.said()
-    url = json.loads((command.state_dir / "process.json").read_text())["url"]
+def test_from_nothing_to_a_cloud_that_each_client_file_opens_and_back(command: CloudProcess) -> None:
+    command.start("--hosts", "2", *NETWORKS)
+    url = command.url
     assert call(f"{url}/healthz")[1]["status"] == "ok"
     for name in ("kilonova", "kilonova-admin", "kilonova-system-admin"):
         token, endpoints = login(scoped(command.cloud(name)))
@@ -48,9 +47,8 @@ def test_from_nothing_to_a_cloud_that_each_client_file_opens_and_back(command: C
 
 
 @pytest.mark.integration
-def test_with_tls_the_client_files_the_catalogue_and_the_other_commands_follow(command: Command) -> None:
-    lines = command.up("--tls", "--hosts", "1", *NETWORKS)
-    assert lines[-1].startswith("ready"), command.said()
+def test_with_tls_the_client_files_the_catalogue_and_the_other_commands_follow(command: CloudProcess) -> None:
+    command.start("--tls", "--hosts", "1", *NETWORKS)
     cloud = command.cloud("kilonova")
     trusting = ssl.create_default_context(cafile=cloud["cacert"])
     _, endpoints = login(cloud, trusting)
@@ -58,24 +56,23 @@ def test_with_tls_the_client_files_the_catalogue_and_the_other_commands_follow(c
     links = call(endpoints["compute"], trusting=trusting)[1]["version"]["links"]
     assert links[0]["href"].startswith("https://")
     assert f"export OS_CACERT={cloud['cacert']}" in (command.state_dir / "openrc").read_text()
-    state = ("--state-dir", str(command.state_dir))
-    assert "ready" in command.run("status", *state)
-    assert "Stopped the cloud at https://" in command.run("down", *state)
+    assert "ready" in command.run("status")
+    assert "Stopped the cloud at https://" in command.run("down")
     assert command.ended() == 0
 
 
 @pytest.mark.integration
-def test_a_socket_that_systemd_hands_over_is_served(command: Command) -> None:
+def test_a_socket_that_systemd_hands_over_is_served(command: CloudProcess) -> None:
     with socket.create_server(("127.0.0.1", 0)) as given:
         assert command.up("--hosts", "1", *NETWORKS, listening=given)[-1].startswith("ready"), command.said()
-        url = json.loads((command.state_dir / "process.json").read_text())["url"]
+        url = command.url
         assert url == f"http://127.0.0.1:{given.getsockname()[1]}"
     assert call(f"{url}/healthz")[1]["status"] == "ok"
     assert command.stop() == 0
 
 
 @pytest.mark.integration
-def test_a_restart_on_another_port_finds_the_same_cloud_and_says_where_it_is_now(command: Command) -> None:
+def test_a_restart_on_another_port_finds_the_same_cloud_and_says_where_it_is_now(command: CloudProcess) -> None:
     command.up("--hosts", "1", *NETWORKS)
     token, before = login(command.cloud("kilonova"))
     networks = call(f"{before['network']}/v2.0/networks", token=token)[1]
@@ -88,7 +85,7 @@ def test_a_restart_on_another_port_finds_the_same_cloud_and_says_where_it_is_now
 
 
 @pytest.mark.integration
-def test_a_signal_that_another_thread_receives_stops_it_as_well(command: Command) -> None:
+def test_a_signal_that_another_thread_receives_stops_it_as_well(command: CloudProcess) -> None:
     command.up("--hosts", "1", *NETWORKS)
     process = json.loads((command.state_dir / "process.json").read_text())["pid"]
     other = max(int(thread.name) for thread in Path(f"/proc/{process}/task").iterdir() if thread.name != str(process))
@@ -97,14 +94,14 @@ def test_a_signal_that_another_thread_receives_stops_it_as_well(command: Command
 
 
 @pytest.mark.integration
-def test_killed_without_warning_it_comes_up_again(command: Command) -> None:
+def test_killed_without_warning_it_comes_up_again(command: CloudProcess) -> None:
     command.up("--hosts", "1", *NETWORKS)
     assert command.stop(signal.SIGKILL) == -signal.SIGKILL
     assert command.up()[-1].startswith("ready"), command.said()
 
 
 @pytest.mark.integration
-def test_a_database_of_a_newer_version_is_refused_in_one_sentence(command: Command) -> None:
+def test_a_database_of_a_newer_version_is_refused_in_one_sentence(command: CloudProcess) -> None:
     command.up("--hosts", "1", *NETWORKS)
     command.stop()
     with sqlite3.connect(command.state_dir / "databases/cell1.db") as connection:
@@ -117,7 +114,7 @@ def test_a_database_of_a_newer_version_is_refused_in_one_sentence(command: Comma
 
 
 @pytest.mark.integration
-def test_a_broken_configuration_file_is_refused_in_one_sentence(command: Command, tmp_path: Path) -> None:
+def test_a_broken_configuration_file_is_refused_in_one_sentence(command: CloudProcess, tmp_path: Path) -> None:
     (tmp_path / "kilonova.conf").write_text("[api]\nmax_limit = many\n")
     assert command.up("--config-file", str(tmp_path / "kilonova.conf"), *NETWORKS) == []
     assert command.ended() == 1

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import yaml
 
-from tests.scenario.cloud_command import call
 from tests.suites.programs import Shell, program, without
+from tests.support.cloud_process import call
 from tools.distribution import ROOT, copy_tracked
 
 

@@ -20,10 +20,10 @@ from typing import Final
 import pytest
 import yaml
 
-from tests.scenario.cloud_command import call, login
 from tests.suites.environment import guarded
 from tests.suites.openstack_client import client
 from tests.suites.programs import Shell, program, without
+from tests.support.cloud_process import call, login
 from tools.distribution import ROOT
 
 Podman = Callable[..., str]

@@ -12,9 +12,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.scenario.cloud_command import NETWORKS
 from tests.suites.installs import unlocked
 from tests.suites.programs import Shell, without
+from tests.support.cloud_process import NETWORKS
 from tools.distribution import ROOT, copy_tracked
 
 pytestmark = pytest.mark.integration

@@ -16,8 +16,8 @@ import requests
 import yaml
 
 from kilonova import __version__
-from tests.scenario.cloud_command import NETWORKS, call, login
 from tests.suites.programs import Shell, program, without
+from tests.support.cloud_process import NETWORKS, call, login
 
 
 def pip(shell: Shell) -> list[str]:

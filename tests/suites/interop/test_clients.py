@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-from tests.scenario.cloud_command import Command
 from tests.suites.clients import cloud, output, run_openstack_commands
+from tests.support.cloud_process import CloudProcess
 
 __all__ = ["cloud"]
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.skipif(not PROGRAMS.exists(), reason="the clients are n
 
 
 @pytest.mark.parametrize(("name", "cloud"), CONFIGS.items(), indirect=["cloud"], ids=list(CONFIGS))
-def test_a_command_works_or_is_refused_with_its_reason(cloud: Command, tmp_path: Path, name: str) -> None:
+def test_a_command_works_or_is_refused_with_its_reason(cloud: CloudProcess, tmp_path: Path, name: str) -> None:
     (tmp_path / "ud").write_text("#cloud-config\n")
     rows = [line.partition(" => ") for line in (HERE / name).read_text().splitlines() if not line.startswith("#")]
     wrong = []
@@ -36,7 +36,7 @@ def test_a_command_works_or_is_refused_with_its_reason(cloud: Command, tmp_path:
     assert not wrong, "\n".join(wrong)
 
 
-def test_the_second_run_of_a_playbook_changes_nothing(cloud: Command) -> None:
+def test_the_second_run_of_a_playbook_changes_nothing(cloud: CloudProcess) -> None:
     play = (PROGRAMS / "ansible-playbook", HERE / "play.yml", "--tags")
     assert " changed=11 " in output(cloud, *play, "present")
     assert " changed=0 " in (again := output(cloud, *play, "present")), again
@@ -44,5 +44,5 @@ def test_the_second_run_of_a_playbook_changes_nothing(cloud: Command) -> None:
 
 
 @pytest.mark.parametrize("library", ["libcloud", "novaclient"])
-def test_a_library_takes_a_server_through_its_life(cloud: Command, library: str) -> None:
+def test_a_library_takes_a_server_through_its_life(cloud: CloudProcess, library: str) -> None:
     output(cloud, PROGRAMS / "python", HERE / f"with_{library}.py")

@@ -20,9 +20,9 @@ from kilonova.wiring.metadata import create_metadata_app
 from kilonova.wiring.monitoring import Monitor, MonitoringPort, create_meters
 from kilonova.wiring.placement import create_placement_app
 from kilonova.wsgi.lazy_application import VARIABLE, LazyApplication
-from tests.deploy.processes import Process, end
 from tests.ports import free_port
 from tests.support.monitoring import fetch, list_failed_checks
+from tests.support.processes import Process, end
 from tests.support.waiting import wait_until
 from tests.unit.core.metric_values import read_samples, values
 

@@ -15,20 +15,20 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 START_WITHIN = 90.0  # seconds, on a machine that has other things to do
 END_WITHIN = 40.0
-_COMMAND = [sys.executable, "-m", "kilonova.cmd.main"]
+KILONOVA = (sys.executable, "-m", "kilonova.cmd.main")
 
 
 def command(*words: str, environment: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
     """Run a command of `kilonova` to its end. environment: all its variables, where not the tests' own."""
-    return subprocess.run([*_COMMAND, *words], cwd=ROOT, capture_output=True, text=True, timeout=60, env=environment)
+    return subprocess.run([*KILONOVA, *words], cwd=ROOT, capture_output=True, text=True, timeout=60, env=environment)
 
 
 class Process:
-    """One service. words: the command line after `kilonova`, or after `command`."""
+    """One service. words: the command line after `kilonova`, or after `command`. options: those of `Popen`."""
 
-    def __init__(self, name: str, words: Iterable[str], directory: Path, command: Sequence[str] = _COMMAND) -> None:
+    def __init__(self, name: str, words: Iterable[str], directory: Path, command: Sequence[str] = KILONOVA, **options):
         self.name, self._words, self._path = name, list(words), directory / f"{name}.out"
-        self._command = list(command)
+        self._command, self._options = list(command), options
         self._process: subprocess.Popen[bytes] | None = None
         self._from = 0
 
@@ -36,9 +36,8 @@ class Process:
         """Start it; what it wrote before stays in its file. environment: variables beside those of the tests."""
         self._from = self._path.stat().st_size if self._path.exists() else 0
         with self._path.open("ab") as file:
-            self._process = subprocess.Popen(
-                [*self._command, *self._words], cwd=ROOT, stdout=file, stderr=file, env={**os.environ, **environment}
-            )
+            defaults = {"cwd": ROOT, "stdout": file, "stderr": file, "env": os.environ | environment}
+            self._process = subprocess.Popen([*self._command, *self._words], **defaults | self._options)
 
     def more(self, *words: str) -> None:
         """Further words of its command line."""
@@ -88,22 +87,23 @@ class Process:
 
     def terminate(self) -> None:
         """SIGTERM."""
-        self._signal(signal.SIGTERM)
+        self.send_signal(signal.SIGTERM)
 
     def kill(self) -> None:
         """Send SIGKILL and wait for the process to exit."""
-        self._signal(signal.SIGKILL)
+        self.send_signal(signal.SIGKILL)
         self.ends()
 
     def pause(self) -> None:
         """SIGSTOP."""
-        self._signal(signal.SIGSTOP)
+        self.send_signal(signal.SIGSTOP)
 
     def go_on(self) -> None:
         """SIGCONT."""
-        self._signal(signal.SIGCONT)
+        self.send_signal(signal.SIGCONT)
 
-    def _signal(self, number: int) -> None:
+    def send_signal(self, number: int) -> None:
+        """Send a signal, unless the process has ended."""
         if self._process is not None and self._process.poll() is None:
             os.kill(self._process.pid, number)
 
