@@ -45,7 +45,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-openstack test-takeover test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) bench bench-scale bench-takeover screenshots find docs dist release lock clean
+.PHONY: help up venv client peers test-integration test-openstack test-takeover test-differential nova-domains test-full list-parts one-core-parts $(FULL_PARTS) bench bench-scale bench-takeover screenshots find tables docs dist release lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -284,6 +284,10 @@ find:  ## Find a word in code, tests and documents: make find q=word
 docs: $(VENV)/.dev  ## Generate docs/reference, and build the manual as a site in build/site
 	$(VENV)/bin/python -m tools.reference
 	$(VENV)/bin/mkdocs build
+
+tables: $(VENV)/.test  ## Generate the tables of errors and statement counts that tests compare with
+	KILONOVA_TEST_WRITE_TABLES=1 $(VENV)/bin/pytest -k "not postgresql and not mariadb" tests/contract/test_errors.py \
+		tests/workflows/test_statement_counts.py tests/scenario/test_read_statement_counts.py
 
 dist: $(VENV)/.dev  ## Write wheel, source archive, bill of materials and checksums to dist/
 	$(VENV)/bin/python -m tools.distribution

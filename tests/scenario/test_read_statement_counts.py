@@ -16,46 +16,11 @@ from kilonova.sql.connection import Connection
 from tests.databases import CloudDatabases
 from tests.scenario.running_cloud import RunningCloud, boot, start_cloud
 from tests.sql_statements import Statements, recorded
+from tests.support.tables import check_counts, read_table
 
-MAX_COUNTS: Final = {
-    "latest /servers": 3,
-    "latest /servers/detail": 10,
-    "latest /servers/detail?limit=1": 10,
-    "latest /flavors/detail": 2,
-    "latest /limits": 4,
-    "latest /os-aggregates": 3,
-    "latest /os-availability-zone/detail": 2,
-    "latest /os-hypervisors/detail?with_servers=1": 2,
-    "latest /os-instance_usage_audit_log": 2,
-    "latest /os-keypairs": 1,
-    "latest /os-migrations": 1,
-    "latest /os-quota-sets/{project}/detail": 6,
-    "latest /os-server-groups": 1,
-    "latest /os-services": 2,
-    "latest /os-simple-tenant-usage?detailed=1&start=2020-01-01T00:00:00": 1,
-    "latest /servers/{server}": 10,
-    "latest /servers/{server}/ips": 2,
-    "latest /servers/{server}/metadata": 2,
-    "latest /servers/{server}/migrations": 3,
-    "latest /servers/{server}/os-instance-actions": 3,
-    "latest /servers/{server}/os-interface": 3,
-    "latest /servers/{server}/os-security-groups": 8,
-    "latest /servers/{server}/os-server-password": 2,
-    "latest /servers/{server}/os-volume_attachments": 3,
-    "latest /servers/{server}/shares": 3,
-    "latest /servers/{server}/tags": 3,
-    "latest /servers/{server}/topology": 3,
-    "2.1 /images/detail": 1,
-    "2.1 /os-floating-ips": 1,
-    "2.1 /os-hosts": 2,
-    "2.1 /os-hosts/sim-0001": 4,
-    "2.1 /os-hypervisors/statistics": 1,
-    "2.1 /os-networks": 3,
-    "2.1 /os-security-groups": 5,
-    "2.1 /os-snapshots/detail": 2,
-    "2.1 /os-volumes/detail": 4,
-}
-"""By microversion and path, with the statements of the embedded services. The numbers may only fall."""
+TABLE: Final = Path(__file__).with_name("read_statement_counts.txt")
+REQUESTS: Final = tuple(read_table(TABLE))
+"""To count another request, add a line with its microversion and path to the table, and run `make tables`."""
 
 
 class _RequestStatements(Statements):
@@ -92,8 +57,9 @@ def test_reading_costs_no_more_statements_than_before(tmp_path: Path, cloud_data
         names = {"server": servers[0], "project": here.admin.project}
         other = {"server": servers[1]}
         # the least of several, because a cache may be empty or expire
-        found = {request: min(_count(here, request.format_map(names)) for _ in range(3)) for request in MAX_COUNTS}
-        compiling = [request for request in MAX_COUNTS if _compiles(here, request.format_map(names | other))]
+        found = {request: min(_count(here, request.format_map(names)) for _ in range(3)) for request in REQUESTS}
+        compiling = [request for request in REQUESTS if _compiles(here, request.format_map(names | other))]
     assert compiling == []
-    assert {request: count for request, count in found.items() if count > MAX_COUNTS[request]} == {}
+    for request, count in found.items():
+        check_counts(TABLE, request, (count,), REQUESTS)
     assert found["latest /servers/detail"] == found["latest /servers/detail?limit=1"] > 0

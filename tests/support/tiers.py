@@ -65,10 +65,16 @@ def tier_of(item, quarantined):
     return max(tiers, key=TIERS.index)
 
 
+def get_tier(item):
+    """Return the name of a collected test's tier."""
+    return item.stash[_TIER]
+
+
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=TIERS, action="append", help="run only the tests of this tier (repeatable)")
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Give each test the timeout of its tier, and deselect the other tiers."""
     quarantined, wanted = read_quarantine(QUARANTINE), config.getoption("--tier") or TIERS
@@ -90,7 +96,7 @@ def _refuse_binding(name):
 def pytest_runtest_protocol(item):
     """Hide the bindings of libvirt and Ceph from the first tier, which must also pass on machines without them."""
     with pytest.MonkeyPatch.context() as patch:
-        if item.stash[_TIER] == "fast":
+        if get_tier(item) == "fast":
             patch.setattr(python_binding, "_load", _refuse_binding)
         return (yield)
 
