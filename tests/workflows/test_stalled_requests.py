@@ -9,7 +9,7 @@ from tests.workflows.scenario_runner import FaultPoints
 from tests.workflows.scenarios import attach_interface, booted, port
 from tests.workflows.workflow_scenarios import BY_NAME
 
-CLEAN_AT_ONCE = (
+ACTIONS = (
     "attach-volume",
     "detach-volume",
     "swap-volume",
@@ -21,9 +21,9 @@ CLEAN_AT_ONCE = (
     "createBackup",
     "revertResize",
     "changePassword",
+    "resize",
+    "restore",
 )
-RECONCILED = ("resize", "restore")
-"""Actions that leave the quota usage too high until a reconciler has run."""
 
 
 def stall_next_request(monkeypatch, cloud, meanwhile):
@@ -40,9 +40,9 @@ def stall_next_request(monkeypatch, cloud, meanwhile):
     monkeypatch.setattr(JournaledCall, "keep_hold", stall)
 
 
-@pytest.mark.parametrize("name", CLEAN_AT_ONCE + RECONCILED)
+@pytest.mark.parametrize("name", ACTIONS)
 def test_nothing_changes_and_nothing_is_left(walk, name, monkeypatch):
-    scenario, faults = BY_NAME[name], FaultPoints(repaired=name in RECONCILED)
+    scenario, faults = BY_NAME[name], FaultPoints()
     walk.begin(scenario)
     stall_next_request(monkeypatch, walk.cloud, lambda: setattr(faults, "fired", True))
     told = walk.tell(scenario, faults)

@@ -20,6 +20,7 @@ from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.key_access import has_tpm
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.migration_setup import Move
+from kilonova.compute.servers.quota_refund import refund
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, Unavailable
@@ -103,7 +104,7 @@ def resize(
     )
     with call.guard(refused=lambda connection: migrations.delete(connection, move.migration)):
         _charge_quota(api, server, flavor)
-    call.proceed(move)
+    call.proceed(move, remove=lambda: refund(call))
 
 
 def can_change_cell(api: ApiContext, server: Server) -> bool:
@@ -236,7 +237,7 @@ def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     call = begin_call(api, ctx, found, "revertResize", decide)
     with call.guard(refused=roll_back):
         _charge_quota(api, found.server, flavor)
-    call.proceed(move)
+    call.proceed(move, remove=lambda: refund(call))
 
 
 def _get_unconfirmed_migration(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> Migration:

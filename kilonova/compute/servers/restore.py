@@ -6,6 +6,7 @@ from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.crash_safe_call import begin_call
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.quota_refund import refund
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests
@@ -23,7 +24,7 @@ def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     call = begin_call(api, ctx, found, "restore", lambda _connection: NO_PARAMS)
     with call.guard():
         _charge_quota(api, found.server)
-    call.proceed(NO_PARAMS)
+    call.proceed(NO_PARAMS, remove=lambda: refund(call))
 
 
 def _charge_quota(api: ApiContext, server: Server) -> None:
