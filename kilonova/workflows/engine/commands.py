@@ -21,6 +21,7 @@ from kilonova.workflows.engine.step import (
 )
 
 RequestBuilder = Callable[[Any, AnyRun, CommandId], Any]
+_REGISTRATION_S = 60.0
 
 
 def command(
@@ -43,7 +44,7 @@ def command(
 
     The step raises CommandFailed with the agent's error code, which is GUEST_UNHARMED if the guest is unchanged. Two
     other codes are retriable: "command_timeout" if no result arrives within `seconds` of the step's start, and
-    "no_agent" if the host never had an agent.
+    "no_agent" if no agent registers the host within a minute.
     """
     if row.name not in COMMANDS:
         raise ValueError(f"{row.name} is no command to an agent")
@@ -64,7 +65,12 @@ def command(
             raise CommandFailed(
                 "command_timeout", f"{row.name} on {target_host}: no report in {seconds:g} seconds", retriable=True
             )
-        run.open_command(row, key_access.add_token(api, run.order, build(api, run, ticket)), ticket)
+        try:
+            run.open_command(row, key_access.add_token(api, run.order, build(api, run, ticket)), ticket)
+        except CommandFailed as error:
+            if error.error_code != "no_agent" or run.elapsed >= _REGISTRATION_S:
+                raise
+            return Parked((), 2.0)
         return Parked(((COMMAND, ticket.id),), remaining)
 
     return run_command

@@ -49,9 +49,9 @@ def while_agent_up(
         if agent is not None and agent.up:
             restart_downtime(run, target_host)  # so that the next outage gets the full timeout
             return _shorten_wait(act(api, run))
-        if agent is None or _get_downtime(run, target_host) >= AGENT_DOWN_S:
+        if _get_downtime(run, target_host) >= AGENT_DOWN_S:
             return on_agent_down(run, target_host)
-        return _shorten_wait(act(api, run))
+        return Parked((), RETRY_INTERVAL_S) if agent is None else _shorten_wait(act(api, run))
 
     return do
 

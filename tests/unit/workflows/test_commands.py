@@ -214,6 +214,8 @@ def test_a_host_without_an_agent_fails_the_step_and_no_host_means_nothing_to_do(
     where: list[str | None] = ["nowhere", None]
     lab.open(one(command(guest_commands.guest_spawn, build=guest_of, host=lambda run: where[0]), seen))
     lab.begin()
+    assert seen == []
+    lab.driver.run()
     assert [f.code for f in seen] == ["no_agent"]
     del where[0]
     lab.begin(id_="w2")

@@ -260,3 +260,14 @@ def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioR
         walk.tell(scenario, FaultPoints(number, lock))
         assert bool(get_live_servers(walk.cloud)[walk.server][1].locked_by) == (number not in refused)
     assert refused
+
+
+def test_a_move_waits_for_an_agent_that_has_yet_to_register(cloud: Cloud, monkeypatch) -> None:
+    server = after(cloud, booted(cloud)[0], move_requests.resize).uuid
+    move_requests.confirm(cloud, server)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(cloud.api), "agent_of", property(lambda _api: lambda _host: None), raising=False)
+        cloud.work()
+    assert get_live_servers(cloud)[server][1].vm_state == "resized"
+    cloud.run()
+    assert assert_stable(cloud)[server].vm_state == "active"
