@@ -33,6 +33,7 @@ class Member(msgspec.Struct, frozen=True):
     source: the host that it leaves, once known.
     move_reason: why a plan moves it.
     priority, stopped, attempts: in a recovery, its priority, whether it stays off, and the evacuations started so far.
+    blocked_by: the server that keeps its host from becoming empty, if it stays for that reason.
     """
 
     server: str
@@ -49,6 +50,7 @@ class Member(msgspec.Struct, frozen=True):
     priority: int | None = None
     stopped: bool = False
     attempts: int = 0
+    blocked_by: str | None = None
 
 
 class Batch(msgspec.Struct, frozen=True):

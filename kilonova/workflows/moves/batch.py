@@ -137,8 +137,9 @@ def _select_ready(
             server = by_uuid.get(entry.server)
             members[index] = entry = _check_member(api, run, batch, entry, server, facts)
             if server is not None and entry.status == "waiting" and entry.reason is None:
-                if kind.empties and (why := _find_remaining_server(api, run, members, entry.source or "")):
-                    members[index] = entry = replace(entry, status="stays", reason=why)
+                if kind.empties and (other := _find_remaining_server(api, run, members, entry.source or "")):
+                    why = f"Host {entry.source} will not become empty, because server {other} stays on it."
+                    members[index] = entry = replace(entry, status="stays", reason=why, blocked_by=other)
                 elif slots.take(server.host or "", _get_destination(batch, entry)):
                     ready[entry.server] = server
         if entry.status in ("waiting", "moving"):
@@ -163,15 +164,13 @@ def _read_slots(api: ApiContext, connection: Connection, batch: Batch, elsewhere
 
 
 def _find_remaining_server(api: ApiContext, run: BatchRun, members: list[Member], host: str) -> str | None:
-    """Return why a host will not become empty, or None if all of its servers are still to leave."""
-    prefix = f"Host {host} will not become empty"
+    """Return a server that stays on a host, or None if all of its servers are still to leave."""
     leaving = {entry.server for entry in members if entry.source == host and entry.status != "stays"}
-    skipped = {entry.server for entry in members if (entry.reason or "").startswith(prefix)}
+    skipped = {entry.server for entry in members if entry.blocked_by}
     with api.cells.database(run.database).read() as connection:
         hosted = host_workload.list_servers(connection, [host]).get(host, ())
     staying = (server.uuid for server in hosted if server.uuid not in leaving)
-    other = min(staying, key=lambda uuid: uuid in skipped, default=None)  # the cause, if it is still there
-    return other and f"{prefix}, because server {other} stays on it."
+    return min(staying, key=lambda uuid: uuid in skipped, default=None)  # the cause, if it is still there
 
 
 def _check_member(

@@ -137,8 +137,8 @@ def test_pack_names_the_server_that_keeps_the_others_on_their_host(cloud: Cloud)
     rebalance.start(cloud.api, ADMIN, PACK)
     change(cloud, new, host=HOST)
     cloud.run()
-    reasons = [member.reason for member in rebalance.get_latest(cloud.api).servers]
-    assert reasons == [f"Host {HOST} will not become empty, because server {new} stays on it."] * 3
+    reasons = [(member.blocked_by, member.reason) for member in rebalance.get_latest(cloud.api).servers]
+    assert reasons == [(new, f"Host {HOST} will not become empty, because server {new} stays on it.")] * 3
 
 
 def test_a_move_waits_for_the_earlier_moves_that_leave_its_destination(cloud: Cloud) -> None:
