@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from kilonova.bus.calls import PlanMoves, plan_moves
 from kilonova.compute import hosts, move_limits, services
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.extra_spec_rules import OWN_RULES, REBALANCE
 from kilonova.compute.notifications import resources
@@ -298,6 +299,13 @@ def start(
     resources.send_compute_services(api.notifications, "update", cell.database, [batch.host])
     wake(api, cell.uuid, batch.uuid, ctx)
     return batch
+
+
+def list_running(api: ApiContext) -> tuple[list[Batch], list[str]]:
+    """Return the batches that have not ended, and the names of the cells that are unreachable."""
+    results = list(read_each(api, move_batches.list_running))
+    found = [batch for _, of_cell in results for batch in of_cell or ()]
+    return found, [cell.name or cell.uuid for cell, of_cell in results if of_cell is None]
 
 
 def get_latest(api: ApiContext, host: str) -> Batch:

@@ -24,6 +24,12 @@ def start(req: SchedulerRequest) -> dict[str, Any]:
     return {"batch": msgspec.to_builtins(batch)}
 
 
+def index(req: SchedulerRequest) -> dict[str, Any]:
+    """List the drains, restores and other batches of moves that have not ended."""
+    batches, unreachable = move_batches.list_running(req.api)
+    return {"batches": msgspec.to_builtins(batches), "unreachable_cells": unreachable}
+
+
 def show(req: SchedulerRequest) -> dict[str, Any]:
     """Show the latest drain or restore of a host, with the status of each server."""
     return {"batch": msgspec.to_builtins(move_batches.get_latest(req.api, req.path["host"]))}
@@ -48,5 +54,6 @@ OPS: Final = (
     Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", query=_PLAN, errors=(404, 409, 503)),
     Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(400, 404, 409)),
     Op("GET", _BATCH, show, policy=_RULE + "show", errors=(404,)),
+    Op("GET", "/batches", index, policy=_RULE + "show"),
     Op("PUT", _BATCH, control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),
 )

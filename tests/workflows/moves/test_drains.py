@@ -23,6 +23,8 @@ ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=Fa
 def statuses(cloud: Cloud) -> list[str]:
     """Return the status of the move batch, followed by the statuses of its servers."""
     batch = move_batches.get_latest(cloud.api, HOST)
+    is_running = batch.status in ("running", "paused", "cancelling")
+    assert (batch in move_batches.list_running(cloud.api)[0]) == is_running
     return [batch.status, *(member.status for member in batch.servers)]
 
 
