@@ -173,7 +173,7 @@ def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
     run.on_fenced(lambda: _delete_unused(api, run, created), at_end=True)
     new = next((candidate for candidate in _list_attachment_ids(api, run, volume) if candidate != old), None)
     if new is None:
-        new = api.volumes.create_attachment(run.ctx, volume, run.subject)["id"]
+        new = disks.create_attachment(api, run.ctx, volume, run.subject)["id"]
         created.append(new)
     api.volumes.delete_attachment(run.ctx, old)
     return Done(write=lambda connection: block_devices.update(connection, root.uuid, attachment_id=new))

@@ -16,7 +16,7 @@ from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.storage import block_device_volumes
-from kilonova.compute.servers.storage.volume_attachments import VolumeParams, list_workflows
+from kilonova.compute.servers.storage.volume_attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, servers
@@ -151,7 +151,7 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
 
 
 def unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
-    """Wait for the volume's swap, if there is one, and remove the disk from the guest.
+    """Wait for a swap or a lost detach of the volume, and remove the disk from the guest.
 
     The wait is no step of its own, because running workflows store their position as a step index.
     """
@@ -172,11 +172,15 @@ def undo_unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
     (database, tables), device = api.database(run.database), run.params.device
     with database.read() as connection:
         starts = list(journal.read_live_params(connection, tables, run.subject, "power"))
-        detaches = list_workflows(api, connection, run.database, run.subject, device, "detach_volume")
+        detaches = journal.read_live_params(connection, tables, run.subject, "detach_volume")
         is_mapped = any(other.uuid == device.uuid for other in block_devices.read(connection, run.subject))
-    if not (run.order.answered and is_mapped and detaches == (run.id,)):
+    is_contested = any(
+        id_ != run.id and other["device"]["uuid"] == device.uuid and run.id not in other.get("after", ())
+        for id_, other in detaches.items()
+    )
+    if is_contested or not is_mapped:
         return Done()
-    if isinstance(waiting := wait_for_workflows(lambda _run: starts)(api, run), Parked):
+    if isinstance(waiting := wait_for_workflows(lambda _run: (*starts, *run.params.after))(api, run), Parked):
         return waiting
     try:
         return _PLUG_AGAIN(api, run)

@@ -208,31 +208,20 @@ class User:
                     break
         return answer
 
-    def _change_volume(self, server: TrackedResource, volume: TrackedResource) -> None:
-        """Have the volume service extend an attached volume, or move it to another pool.
-
-        Cinder refuses new attachments of a volume that is `extending`, so a resize or shelve at that time would fail.
-        """
+    def _change_volume(self, volume: TrackedResource) -> None:
+        """Have the volume service extend an attached volume, or move it to another pool."""
         order, body = self._chance.choice((
             ("extend volume", {"os-extend": {"new_size": self._chance.randint(2, 20)}}),
             ("swap volume", {"os-migrate_volume": {"host": self._chance.choice(POOLS)}}),
         ))  # fmt: skip
-        shown = self._insist("GET", f"/servers/{server.id}").body.get("server", {})
-        if order == "extend volume" and shown.get("OS-EXT-STS:task_state"):
-            return
-        path = f"/volumes/{volume.id}"
-        self._ask(
-            order, "POST", f"{path}/action", body, admin=True, service=VOLUME, OpenStack_API_Version="volume 3.42"
-        )
-        for _ in _tries(f"volume {volume.id} stays extending"):
-            if self._insist("GET", path, service=VOLUME).body["volume"]["status"] != "extending":
-                return
+        path = f"/volumes/{volume.id}/action"
+        self._ask(order, "POST", path, body, admin=True, service=VOLUME, OpenStack_API_Version="volume 3.42")
 
     def _volume(self, server: TrackedResource) -> None:
         """Attach a free volume, a new one if need be, or change or detach one."""
         attached = [volume for volume in self.volumes.values() if volume.may_be == {server.id}]
         if attached and self._chance.random() < 0.3:
-            self._change_volume(server, attached[0])
+            self._change_volume(attached[0])
             return
         if attached and self._chance.random() < 0.6:
             path = f"/servers/{server.id}/os-volume_attachments/{attached[0].id}"

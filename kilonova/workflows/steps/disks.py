@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
@@ -90,14 +91,24 @@ def attach(
     existing = list_attachments(api, volume, server.uuid) if may_exist else []
     if not existing:
         try:
-            return api.volumes.create_attachment(
-                ctx, volume, server.uuid, connector=_get_server_connector(api, ctx, server, device)
-            )
+            return create_attachment(api, ctx, volume, server.uuid, _get_server_connector(api, ctx, server, device))
         except VolumeUnusable:  # a conductor that has lost the workflow may just have created it
             existing = list_attachments(api, volume, server.uuid) if may_exist else []
             if not existing:
                 raise
     return connect(api, ctx, server, existing[0]["id"], device)
+
+
+def create_attachment(
+    api: ApiContext, ctx: Context, volume: str, server: str, connector: dict[str, Any] | None = None
+) -> dict[str, Any]:
+    """Create an attachment. Raises TryAgain while the volume is being extended, so that the step is retried."""
+    try:
+        return api.volumes.create_attachment(ctx, volume, server, connector=connector)
+    except VolumeUnusable as error:
+        if re.search(r"\bextending\b", error.text):  # Cinder has no error codes, and the status may be gone already
+            raise TryAgain(f"Volume {volume} is being extended.") from error
+        raise
 
 
 def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, device: str | None) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from kilonova.core.server import DISK_POOL, OWNER_PROJECT_NAME, OWNER_USER_NAME,
 from kilonova.db.queries import block_devices, servers
 from kilonova.db.queries.workflows import journal
 from kilonova.sql.connection import Connection
+from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.step import AnyRun, Parked
 from kilonova.workflows.steps import accelerators, disks, guest_shares, ports
 
@@ -125,8 +126,10 @@ def _list_devices_to_connect(api: ApiContext, run: AnyRun) -> list[BlockDevice]:
     """Return the block devices of a starting guest. A volume that is being detached may be released already."""
     database, tables = api.database(run.database)
     with database.read() as connection:  # before the devices: a detach deletes its device when it ends
-        detaches = journal.read_live_params(connection, tables, run.subject, "detach_volume").values()
-    leaving = {params["device"]["uuid"] for params in detaches}
+        detaches = journal.read_live_params(connection, tables, run.subject, "detach_volume")
+        rows = [journal.Journal(database, tables, me="").load(connection, id_) for id_ in detaches]
+    undone = {row.id for row in rows if row is not None and state_machine.decode(row.log).back is not None}
+    leaving = {params["device"]["uuid"] for id_, params in detaches.items() if id_ not in undone}
     devices = block_devices.list_for_server(database, run.subject)
     return [device for device in devices if device.uuid not in leaving and not _is_unreserved(device)]
 

@@ -1,4 +1,4 @@
-"""A volume is detached while the volume service migrates it."""
+"""A change of a volume overlaps another action, such as a detach while the volume service migrates the volume."""
 
 from itertools import count
 from unittest.mock import Mock
@@ -8,11 +8,13 @@ import pytest
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.servers.storage import volume_swap
 from kilonova.compute.servers.storage.volume_attachments import DetachInvalid
+from kilonova.core.errors import Unavailable
 from kilonova.embedded.volumes.volumes import POOLS
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.workflows import volumes as workflows
+from tests.workflows import move_requests
 from tests.workflows.invariants import assert_stable, attachments, volumes
-from tests.workflows.scenarios import attach, booted, detach, remove, volume
+from tests.workflows.scenarios import attach, booted, detach, remove, request_action, volume
 
 
 @pytest.fixture
@@ -120,3 +122,47 @@ def test_a_swap_is_refused_if_a_detach_was_accepted_first(cloud, attached, monke
     with pytest.raises(VolumeUnusable, match="is being detached"):
         migrate(cloud, disk)
     assert_detached(cloud, disk, "error")
+
+
+@pytest.mark.parametrize("reboot_first", [False, True])
+def test_a_hard_reboot_during_a_lost_detach_keeps_the_volume(cloud, attached, monkeypatch, reboot_first):
+    def reboot():
+        request_action(cloud, server, "reboot-hard")
+        end = cloud.clock.seconds + 11  # it waits 10 seconds for the detach
+        cloud.run(until=lambda: cloud.clock.seconds > end)
+
+    def lose_request(*_arguments):
+        if reboot_first:
+            reboot()
+        raise Unavailable
+
+    server, disk = attached
+    monkeypatch.setattr(cloud.api.volumes, "begin_detaching", lose_request)
+    monkeypatch.setattr(cloud.api.volumes, "roll_detaching", Mock(side_effect=[*[Unavailable] * 5, None]))
+    with pytest.raises(Unavailable):
+        detach(cloud, server, disk)
+    cloud.work()
+    if not reboot_first:
+        reboot()
+    cloud.run()
+    host = assert_stable(cloud)[server].host
+    assert disk in [device.volume_id for device in cloud.driver.spec(host, server).disks]
+
+
+def test_a_lost_detach_can_be_repeated_at_once(cloud, attached):
+    cloud.refuse = {("volume", "POST"): ("/action", 503, b"{}")}
+    with pytest.raises(Unavailable):
+        detach(cloud, *attached)
+    cloud.refuse = {}
+    detach(cloud, *attached)
+    assert_detached(cloud, attached[1], None)
+
+
+@pytest.mark.parametrize(("move", "state"), [("resize", "resized"), ("offload", "shelved_offloaded")])
+def test_a_move_waits_for_a_volume_that_is_being_extended(cloud, attached, move, state):
+    server, disk = attached
+    if move == "offload":
+        move_requests.after(cloud, server, move_requests.shelve)
+    cloud.volumes.action(None, disk, "os-reset_status", {"status": "extending"})
+    cloud.process.timers.after(10, cloud.volumes.action, None, disk, "os-reset_status", {"status": "in-use"})
+    assert move_requests.after(cloud, server, getattr(move_requests, move)).vm_state == state

@@ -77,7 +77,7 @@ class AttachmentUpdateInvalid(Invalid):
 class VolumeParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows `attach_volume` and `detach_volume`.
 
-    after: the ids of the volume's unfinished swaps, for which a detach waits.
+    after: the ids of the volume's unfinished swaps and lost detaches, for which a detach waits.
     """
 
     device: BlockDevice
@@ -208,10 +208,11 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *,
         servers.lock(connection, server.uuid)
         swaps = list_workflows(api, connection, cell, server.uuid, device, "swap_volume")
         # Cinder does not set a migrating volume to "detaching", so it would not refuse a second request.
-        detaches = journal.read_live_params(connection, api.database(cell)[1], server.uuid, "detach_volume").values()
-        if any(other["device"]["uuid"] == device.uuid and (swaps or other.get("after")) for other in detaches):
+        live = journal.read_live_params(connection, api.database(cell)[1], server.uuid, "detach_volume")
+        detaches = {id_: other for id_, other in live.items() if other["device"]["uuid"] == device.uuid}
+        if any(swaps or other.get("answered", True) for other in detaches.values()):
             raise DetachInvalid(volume=volume_id, why="it is being detached already")
-        return VolumeParams(device, swaps)
+        return VolumeParams(device, (*swaps, *detaches))  # the undo of a lost detach attaches the disk again
 
     call = begin_call(api, ctx, found, "detach-volume", params)
     try:
