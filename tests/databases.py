@@ -9,6 +9,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
+import pytest
 import sqlalchemy as sa
 
 from kilonova.db import api_schema, cell_schema
@@ -23,6 +24,8 @@ from kilonova.sql.engine import Database
 from tests.deploy.temporary_databases import SERVERS, databases
 
 KINDS: Final = ("sqlite", *SERVERS)
+CLOUD_KINDS: Final = ("sqlite", *(pytest.param(kind, marks=pytest.mark.repeats_sqlite) for kind in SERVERS))
+"""The same as parameters for tests of a whole cloud."""
 CLOUD: Final = {
     "api": api_schema.metadata, "cell": cell_schema.metadata, "cell_cell0": cell_schema.metadata,
     "placement": placement.metadata, "identity": identity.metadata, "images": images.metadata,

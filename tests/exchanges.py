@@ -19,6 +19,11 @@ from kilonova.http.app import App
 FOLDER: Final = os.environ.get("KILONOVA_TEST_EXCHANGES")
 COMMAND: Final = "tests.exchanges" if FOLDER else "kilonova.cmd.main"
 """The module with which tests start a cloud in another process."""
+RECORDED: Final = (
+    "tests/http/compute/", "tests/http/bad_input/", "tests/contract/roles/", "tests/scenario/",
+    "tests/suites/test_schemathesis.py", "tests/suites/interop/",
+)  # fmt: skip
+"""The tests whose exchanges count. Others break the API on purpose, or need a body to stay unread."""
 _PLAIN: Final = App.__call__
 
 
@@ -30,13 +35,16 @@ def record() -> None:
 
 
 def _recording(self: App, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+    test = os.environ.get("PYTEST_CURRENT_TEST", "")
+    if test and not test.startswith(RECORDED):
+        return _PLAIN(self, environ, start_response)
     length = environ.get("CONTENT_LENGTH") or "0"
     if self.service.name != "compute" or not length.isdecimal() or "HTTP_TRANSFER_ENCODING" in environ:
         return _PLAIN(self, environ, start_response)
     request = environ["wsgi.input"].read(int(length))
     environ["wsgi.input"] = io.BytesIO(request)
     exchange = {
-        "test": os.environ.get("PYTEST_CURRENT_TEST", ""),
+        "test": test,
         "legacy": self.service.relaxed,
         "method": environ["REQUEST_METHOD"],
         "path": environ["PATH_INFO"],

@@ -1,4 +1,4 @@
-# `make test-full`, each part in a job of its own, so that a failed part can be run again alone.
+# `make test-full`, in jobs that derive from tools/parts.toml, so that a failed one can be run again alone.
 name: full
 on:
   schedule:
@@ -11,14 +11,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     outputs:
-      names: ${{ steps.list.outputs.names }}
-      openstack: ${{ steps.list.outputs.openstack }}
+      ubuntu: ${{ steps.list.outputs.ubuntu }}
+      debian: ${{ steps.list.outputs.debian }}
     steps:
       - uses: actions/checkout@v4
       - id: list
-        run: |
-          make list-parts | jq -Rr 'split(" ") | map(select(test("^openstack-|-kvm$"))) as $openstack
-            | "names=\(. - $openstack)", "openstack=\($openstack)"' >>"$GITHUB_OUTPUT"
+        run: python3 -m tools.run_parts --github full >>"$GITHUB_OUTPUT"
   part:
     needs: parts
     runs-on: ubuntu-24.04
@@ -26,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        name: ${{ fromJSON(needs.parts.outputs.names) }}
+        name: ${{ fromJSON(needs.parts.outputs.ubuntu) }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -51,14 +49,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        name: ${{ fromJSON(needs.parts.outputs.openstack) }}
+        name: ${{ fromJSON(needs.parts.outputs.debian) }}
     steps:
       - run: apt-get update -q && apt-get install -qy --no-install-recommends ca-certificates git make python3 python3-venv
       - uses: actions/checkout@v4
-      - run: make test-openstack "PARTS=$PART"
+        with:
+          fetch-depth: 0
+      - run: git config --system --add safe.directory "$PWD"
+      - run: .ci/with-services make test-full "PARTS=$PART"
         env:
           PART: ${{ matrix.name }}
-          KILONOVA_TEST_NO_SKIPS: "1"
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

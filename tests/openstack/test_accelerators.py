@@ -8,6 +8,7 @@ from tests.openstack.access import ETC, HOSTS, Refused, control, failed, other_h
 from tests.openstack.leftovers import assert_no_leftovers
 from tests.support.doctor import doctor, faults
 
+pytestmark = pytest.mark.cyborg
 DEVICES_PER_HOST = 16
 
 

@@ -14,6 +14,7 @@ from tests.openstack.leftovers import assert_no_leftovers
 from tests.openstack.project import BOOT_ID, MIGRATE
 from tests.openstack.random_kills import assert_kills_lose_nothing
 
+pytestmark = pytest.mark.ceph
 EPHEMERAL = {"OS-FLV-EXT-DATA:ephemeral": 1}
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from tests.openstack.access import wait_long
 
+pytestmark = pytest.mark.debian_image
 IMAGE = Path(__file__).parents[2] / "build/debian-image"
 USER_DATA = "#cloud-config\nwrite_files:\n- {path: /written, content: grüße}\nruncmd:\n- hostname > /ran\n"
 

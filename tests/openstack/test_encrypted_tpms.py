@@ -19,6 +19,8 @@ from tests.openstack.project import BOOT_ID, NANO
 from tests.openstack.random_kills import ServerLifecycleLoop, assert_kills_lose_nothing, call_with_retries
 from tests.openstack.tpm import DEFINE, MARK, READ, succeeds
 
+pytestmark = pytest.mark.barbican
+
 
 @pytest.fixture(scope="module")
 def flavor(module_project):

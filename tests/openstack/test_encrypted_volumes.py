@@ -16,6 +16,7 @@ from tests.openstack.barbican import (
 )
 from tests.openstack.project import MICRO
 
+pytestmark = pytest.mark.barbican
 MARK = "only-the-guest-reads-this"
 
 

@@ -15,6 +15,7 @@ from tests.openstack.access import CLOUD, ETC, agents_with, control, output, vir
 from tests.openstack.project import SSH_OPTIONS
 from tests.support.doctor import doctor, faults
 
+pytestmark = pytest.mark.fence_agents
 PASSWORD, DEAD_PORT, PORT = "s3cret-of-the-bmc", 6230, 6231
 FILE = f"""
 hosts:

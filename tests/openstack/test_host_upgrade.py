@@ -12,6 +12,7 @@ from tests.openstack.leftovers import assert_no_leftovers
 from tests.openstack.project import BOOT_ID, MICRO, MIGRATE
 from tools.released import export
 
+pytestmark = pytest.mark.ceph
 STATE = "/var/lib/kilonova-compute"
 NEW_LIBRARIES = ("os_vif", "castellan", "cursive", "rados", "rbd")
 NOVA = {"": "http://openstack.org/xmlns/libvirt/nova/1.1"}

@@ -14,9 +14,12 @@ from tests.openstack.access import ETC, HOSTS, agents_with, control, other_host,
 from tests.openstack.leftovers import assert_no_leftovers
 from tests.openstack.project import BOOT_ID, MICRO, MIGRATE, Server
 
-pytestmark = pytest.mark.skipif(
-    os.environ.get("KILONOVA_TEST_VARIANT") != "kolla", reason="This needs another cloud: make openstack-kolla"
-)
+pytestmark = [
+    pytest.mark.kolla,
+    pytest.mark.skipif(
+        os.environ.get("KILONOVA_TEST_VARIANT") != "kolla", reason="This needs another cloud: make openstack-kolla"
+    ),
+]
 
 INSTANCES = "/var/lib/kilonova-compute/instances"
 

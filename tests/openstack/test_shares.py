@@ -9,6 +9,7 @@ from tests.openstack.access import ADDRESSES, ETC, Refused, User, control, other
 from tests.openstack.leftovers import assert_no_leftovers
 from tests.support.doctor import doctor, faults
 
+pytestmark = pytest.mark.manila
 EXPORTS = ETC.with_name("exports")
 
 

@@ -3,6 +3,7 @@
 import base64
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
@@ -12,6 +13,7 @@ from tests.openstack import ceph
 from tests.openstack.access import agents_with, wait_long
 from tests.openstack.barbican import Barbican, await_failure, verbose
 
+pytestmark = pytest.mark.barbican
 DATA = bytes(1 << 20)
 
 

@@ -1,6 +1,6 @@
-"""A pytest plugin that puts each test into one of three tiers, and selects a tier with `--tier`.
+"""A pytest plugin that selects tests by their markers: a tier with `--tier`, a part of tools/parts.toml with `--part`.
 
-A test is in the latest tier that its markers, its folder, its database server or the quarantine list give it.
+A test is in the latest tier that its markers or the quarantine list give it.
 """
 
 import os
@@ -9,23 +9,26 @@ from pathlib import Path
 import pytest
 
 from kilonova.virt.libvirt.host import python_binding
+from tools.parts import PARTS, find_parts
 
 TIERS = ("fast", "integration", "full")
-FOLDERS = {
-    "tests/browser/": "integration",
-    "tests/deploy/": "integration",
-    "tests/faults/": "integration",
-    "tests/guests/": "integration",
-    "tests/kvm/": "full",
-    "tests/openstack/test_one_guest.py": "integration",
-    "tests/openstack/": "full",
-    "tests/takeover/": "full",
-    "tests/suites/installs/test_first_minute.py": "integration",
-    "tests/suites/": "full",
-}
-"""The earliest tier of the tests in a folder. The first match counts."""
 PROGRAMS = ("postgresql", "mariadb", "rabbitmq", "zsh", "fish")
-"""Values of parameters that name a server, or another program that the first tier does without."""
+"""Markers for what `.ci/with-services` gives every part. A parameter with such a value marks its case."""
+ENVIRONMENTS = {part.needs for part in PARTS.values()} - {""}
+"""Markers for what only some parts provide. The one closest to the test counts."""
+FOLDERS = {
+    "tests/browser/": ("integration", "chromium"),
+    "tests/deploy/": ("integration",),
+    "tests/faults/": ("integration",),
+    "tests/guests/": ("integration", "qemu"),
+    "tests/kvm/": ("full", "kvm"),
+    "tests/openstack/test_one_guest.py": ("integration", "openstack"),
+    "tests/openstack/": ("full", "openstack"),
+    "tests/takeover/": ("full", "nova"),
+    "tests/suites/installs/test_first_minute.py": ("integration",),
+    "tests/suites/": ("full",),
+}
+"""Markers of all modules in a folder, which are known without importing it. The first match counts."""
 TIMEOUTS = {"fast": 180, "integration": 600, "full": 3600}
 """Seconds after which a test fails, with its fixtures. A marker `timeout` overrides them."""
 QUARANTINE = Path(__file__).parents[1] / "quarantine.txt"
@@ -47,22 +50,12 @@ def read_quarantine(path):
     return reasons
 
 
-def needs_program(item):
-    """Return whether a test needs the broker or one of PROGRAMS."""
-    values = item.callspec.params.values() if hasattr(item, "callspec") else ()
-    return "rabbit_url" in item.fixturenames or any(isinstance(value, str) and value in PROGRAMS for value in values)
-
-
 def tier_of(item, quarantined):
-    """Return the name of a test's tier."""
-    tiers = ["fast", *(marker.name for marker in item.iter_markers() if marker.name in TIERS)]
-    tiers += [tier for folder, tier in FOLDERS.items() if item.nodeid.startswith(folder)][:1]
-    if needs_program(item):
-        repeats_sqlite = "cloud_databases" in item.fixturenames and not item.get_closest_marker("locking")
-        tiers.append("full" if repeats_sqlite else "integration")
-    if item.nodeid in quarantined:
-        tiers.append("full")
-    return max(tiers, key=TIERS.index)
+    """Compute the name of a test's tier."""
+    markers = {marker.name for marker in item.iter_markers()}
+    if "full" in markers or item.nodeid in quarantined or ("repeats_sqlite" in markers and "locking" not in markers):
+        return "full"
+    return "integration" if markers & {"integration", *PROGRAMS, *ENVIRONMENTS} else "fast"
 
 
 def get_tier(item):
@@ -72,18 +65,58 @@ def get_tier(item):
 
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=TIERS, action="append", help="run only the tests of this tier (repeatable)")
+    parser.addoption("--part", choices=PARTS, action="append", help="run only the tests of this part (repeatable)")
+
+
+def pytest_configure(config):
+    for name in sorted({*PROGRAMS, *ENVIRONMENTS}):
+        config.addinivalue_line("markers", f"{name}: needs this program or environment; see tools/parts.toml")
+
+
+def pytest_ignore_collect(collection_path, config):
+    """Do not import a folder whose markers rule out the selected tiers or parts."""
+    markers = FOLDERS.get(f"{os.path.relpath(collection_path, config.rootpath)}/")
+    parts = [PARTS[name] for name in config.getoption("--part") or ()]
+    if markers and config.getoption("--tier") == ["fast"]:
+        return True
+    if markers and parts and ENVIRONMENTS.intersection(markers) and not any(part.needs for part in parts):
+        return True
+    return None
+
+
+def pytest_collectstart(collector):
+    """Give a module the markers of its folder."""
+    if isinstance(collector, pytest.Module):
+        for name in next((names for path, names in FOLDERS.items() if collector.nodeid.startswith(path)), ()):
+            collector.add_marker(name)
+
+
+def pytest_itemcollected(item):
+    """Mark a case whose parameter names a program."""
+    for value in item.callspec.params.values() if hasattr(item, "callspec") else ():
+        if isinstance(value, str) and value in PROGRAMS:
+            item.add_marker(value)
+
+
+def _find_parts(item):
+    """Return the names of the parts that run a test. Raises UsageError if there is none."""
+    needs = ["", *(mark.name for node in item.listchain() for mark in node.own_markers if mark.name in ENVIRONMENTS)]
+    parts = find_parts(item.nodeid.partition("::")[0], get_tier(item), needs[-1])
+    if not parts:
+        raise pytest.UsageError(f"No part in tools/parts.toml runs {item.nodeid} ({get_tier(item)}, {needs[-1]})")
+    return parts
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Give each test the timeout of its tier, and deselect the other tiers."""
-    quarantined, wanted = read_quarantine(QUARANTINE), config.getoption("--tier") or TIERS
-    selected, deselected = [], []
+    """Give each test the timeout of its tier, and deselect the other tiers and parts."""
+    tiers, parts = config.getoption("--tier") or TIERS, set(config.getoption("--part") or PARTS)
+    quarantined, selected, deselected = read_quarantine(QUARANTINE), [], []
     for item in items:
         tier = item.stash[_TIER] = tier_of(item, quarantined)
         if not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(TIMEOUTS[tier]))
-        (selected if tier in wanted else deselected).append(item)
+        (selected if _find_parts(item) & parts and tier in tiers else deselected).append(item)
     config.hook.pytest_deselected(items=deselected)
     items[:] = selected
 

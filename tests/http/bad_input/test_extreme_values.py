@@ -20,7 +20,7 @@ from kilonova.embedded.network.qos import RULES
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse
 from kilonova.sql.connection import Connection
-from tests.databases import KINDS, CloudDatabases, DatabasePool
+from tests.databases import CLOUD_KINDS, CloudDatabases, DatabasePool
 from tests.http.bad_input.existing_resources import ExistingResources
 from tests.http.bad_input.list_requests import send_request
 from tests.http.bad_input.request_bodies import FieldPath, build_minimal_value, iter_field_paths, with_value
@@ -44,7 +44,7 @@ IN_URLS = (
 )  # fmt: skip
 
 
-@pytest.fixture(scope="module", params=KINDS)
+@pytest.fixture(scope="module", params=CLOUD_KINDS)
 def cloud_databases(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
     return shared.cloud_databases(str(request.param))
 

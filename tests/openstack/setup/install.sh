@@ -18,7 +18,7 @@ install_debian() ( # install_debian PACKAGE...: without starting their services
         printf '#!/bin/sh\nexit 101\n' | install /dev/stdin $policy
     fi
     apt-get update -qq
-    DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends -o Dpkg::Use-Pty=0 \
+    DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-upgrade --no-install-recommends -o Dpkg::Use-Pty=0 \
         -o Dpkg::Options::=--force-unsafe-io "$@" >/dev/null
 )
 
@@ -33,8 +33,10 @@ install_services() { # install_services GROUP: with Debian's Python, for which C
 
 install_variant() { :; } # see takeover.sh
 
+require_debian_12() { grep -qsx VERSION_CODENAME=bookworm /etc/os-release || fail "These tests need Debian 12."; }
+
 install_all() {
-    grep -qsx VERSION_CODENAME=bookworm /etc/os-release || fail "These tests need Debian 12."
+    require_debian_12
     install_debian python3
     together "install_debian ${PACKAGES[*]}" "install_services openstack"
     [ "$COMPUTE" != nova ] || install_services nova

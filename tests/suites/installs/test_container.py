@@ -26,6 +26,7 @@ from tests.suites.programs import Shell, program, without
 from tests.support.cloud_process import call, login
 from tools.distribution import ROOT
 
+pytestmark = pytest.mark.podman
 Podman = Callable[..., str]
 
 IMAGE: Final = "localhost/kilonova"

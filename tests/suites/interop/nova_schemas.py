@@ -106,7 +106,7 @@ def mismatches(op: Operation, version: str, exchange: Exchange) -> Iterator[str]
 
 def _read(folder: Path) -> Iterator[tuple[Operation, str, Exchange]]:
     """Each exchange that has reached an operation of /v2.1, with its microversion."""
-    for path in folder.glob("*.jsonl"):
+    for path in folder.rglob("*.jsonl"):
         with path.open() as lines:
             for exchange in map(json.loads, lines):
                 body = _document(exchange["request"])

@@ -122,12 +122,14 @@ def bus(rabbit_url: str) -> Iterator[AmqpBus]:
     remove_queues(rabbit_url, ["agent", "agent.a1", "agent.a2", "scheduler", "scheduler.any", "conductor"])
 
 
+@pytest.mark.rabbitmq
 def test_connecting_to_a_broker_needs_no_consumer(bus: AmqpBus) -> None:
     bus.connect()
     with pytest.raises(NoConsumer):
         bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
 
 
+@pytest.mark.rabbitmq
 def test_a_ping_of_the_broker_needs_no_consumer(bus: AmqpBus) -> None:
     bus.ping()
 
@@ -140,6 +142,7 @@ def test_a_ping_fails_without_a_broker() -> None:
     bus.close()
 
 
+@pytest.mark.rabbitmq
 def test_a_server_answers_pings_if_they_are_enabled(bus: AmqpBus, rabbit_url: str, tmp_path: Path) -> None:
     (file := tmp_path / "kilonova.conf").write_text("[DEFAULT]\nrpc_ping_enabled = true\n")
     pinged = AmqpBus(load([file], {"transport_url": rabbit_url}))
@@ -150,6 +153,7 @@ def test_a_server_answers_pings_if_they_are_enabled(bus: AmqpBus, rabbit_url: st
         pinged.close()
 
 
+@pytest.mark.rabbitmq
 def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releases(
     bus: AmqpBus, rabbit_url: str, tmp_path: Path
 ) -> None:
@@ -176,6 +180,7 @@ def test_a_broker_that_is_not_there_is_said_at_once_with_its_address_and_without
     )
 
 
+@pytest.mark.rabbitmq
 def test_a_broker_that_refuses_us_is_said_in_one_sentence_without_the_password(rabbit_url: str) -> None:
     begin, end = rabbit_url.split("@")
     scheme, name = begin.split("//")
@@ -189,6 +194,7 @@ def test_a_broker_that_refuses_us_is_said_in_one_sentence_without_the_password(r
         nowhere.serve("conductor", {"wake_workflow": lambda ctx, r: None})
 
 
+@pytest.mark.rabbitmq
 def test_a_handler_that_takes_too_long_is_no_answer_and_a_long_call_may_take_longer(bus: AmqpBus) -> None:
     release = threading.Event()
 
@@ -213,6 +219,7 @@ def test_a_handler_that_takes_too_long_is_no_answer_and_a_long_call_may_take_lon
     release.set()
 
 
+@pytest.mark.rabbitmq
 def test_a_lost_heartbeat_is_given_up_in_time_for_the_next_one_to_keep_the_host_up(bus):
     conf = load([], {"transport_url": "rabbit://127.0.0.1:1/"})
     assert AmqpBus(conf)._timeouts["heartbeat"] + 3 * conf.report_interval < conf.service_down_time
@@ -222,6 +229,7 @@ def test_a_lost_heartbeat_is_given_up_in_time_for_the_next_one_to_keep_the_host_
         bus.call(calls.agent_beat, calls.AgentHeartbeat("a1", 1, 1))
 
 
+@pytest.mark.rabbitmq
 def test_a_long_call_whose_server_dies_ends_long_before_its_time(bus: AmqpBus) -> None:
     bus._timeouts.update(long=86400)  # the test would hang if it waited for this
     bus.serve("scheduler", {"select_destinations": lambda ctx, r: calls.Destinations(())})()  # its queue is left
@@ -229,6 +237,7 @@ def test_a_long_call_whose_server_dies_ends_long_before_its_time(bus: AmqpBus) -
         bus.call(calls.select_destinations, CHOICE)
 
 
+@pytest.mark.rabbitmq
 def test_a_dead_server_of_a_long_call_is_noticed_within_the_short_timeout(
     bus: AmqpBus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -239,6 +248,7 @@ def test_a_dead_server_of_a_long_call_is_noticed_within_the_short_timeout(
         bus.call(calls.select_destinations, CHOICE)
 
 
+@pytest.mark.rabbitmq
 def test_an_address_is_served_once_by_a_bus_and_can_be_again_after_it_stopped(bus: AmqpBus) -> None:
     handlers = {"console_output": lambda ctx, r: calls.ConsoleText("again")}
     stop = bus.serve("agent", handlers, address="a2")
@@ -250,6 +260,7 @@ def test_an_address_is_served_once_by_a_bus_and_can_be_again_after_it_stopped(bu
     assert bus.call(calls.console_output, QUESTION, to="a2").output == "again"
 
 
+@pytest.mark.rabbitmq
 def test_a_clients_send_fails_although_the_heartbeat_thread_has_noticed_the_outage_first(rabbit_url, tmp_path, caplog):
     port, file = urlsplit(rabbit_url).port, tmp_path / "kilonova.conf"
     proxy = Balancer(free_ports(1)[0], [port])

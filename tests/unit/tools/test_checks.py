@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import tiers
+from tests.support import tables, tiers
 from tests.support.waiting import wait_until
 from tools import run_parts
+from tools.parts import PARTS, Part, find_parts
 
 ROOT = Path(__file__).parents[3]
 SAMPLES = """
@@ -109,30 +110,51 @@ def test_a_wait_that_times_out_names_its_condition_and_the_last_value():
         wait_until(lambda: servers, 0)
 
 
-def test_every_target_that_runs_tests_is_a_part_of_the_full_tier():
-    rules = re.findall(r"^([a-z-]+):.*\n((?:\t.*\n)+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    testing = {name for name, recipe in rules if re.search(r"\$\(PYTEST\)|-m (tests|benchmarks)\.", recipe)}
-    parts = subprocess.check_output(["make", "-s", "--no-print-directory", "list-parts"], cwd=ROOT, text=True).split()
-    # These two rewrite files of the repository. Their tests also run in other parts.
-    # The benchmarks measure times, on an idle machine.
-    assert testing - {"screenshots", "test-differential", "bench", "bench-scale", "bench-takeover"} == set(parts) - {
-        "lint"
-    }
+def test_only_a_higher_count_or_a_missing_row_fails(tmp_path):
+    (tmp_path / "table").write_text("# columns\nboot | 5 | 2\n")
+    tables.check_counts(tmp_path / "table", "boot", (4, 2), ())
+    for name in ("boot", "other"):
+        with pytest.raises(AssertionError, match="make tables"):
+            tables.check_counts(tmp_path / "table", name, (4, 3), ())
 
 
-def test_parts_go_on_after_a_failure_and_resume_until_a_file_changes(tmp_path, monkeypatch):
+def test_a_test_belongs_to_the_closest_part_that_provides_its_needs():
+    assert find_parts("tests/suites/interop/test_a.py", "full", "") == {"interop"}
+    assert find_parts("tests/contract/clients/test_shares.py", "fast", "") == {"test", "openstack-shares"}
+    assert find_parts("tests/attacks/test_a.py", "full", "ceph") == set()
+    assert all((ROOT / path).exists() for part in PARTS.values() for path in (*part.paths, *part.repeats))
+    second_tier = [part for part in PARTS.values() if "integration" in part.tiers]
+    assert [part.name for part in second_tier if "ci" not in part.groups] == ["guests-system"]
+
+
+def test_parts_overlap_only_within_the_cores_and_without_a_common_lock():
+    servers, chaos, guests, slow = (PARTS[name] for name in ("servers", "chaos-fixed", "guests", "slow"))
+    assert run_parts.find_next([chaos, guests], [servers], 3) is guests
+    assert run_parts.find_next([guests], [servers], 2) is None
+    assert run_parts.find_next([slow, guests], [servers], 8) is None
+    assert run_parts.find_next([guests], [slow], 8) is None
+
+
+@pytest.mark.integration
+def test_parts_go_on_after_a_failure_and_resume_until_one_of_their_files_changes(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     subprocess.run(["git", "init", "-q"], check=True)
-    Path(".gitignore").write_text("ran\nrepaired\nrecords\n")
-    Path("Makefile").write_text("bad:\n\techo bad >>ran; test -e repaired\ngood:\n\techo good >>ran\n")
+    Path(".gitignore").write_text("ran\nrepaired\nbuild\n")
+    Path(".venv/.dev").mkdir(parents=True)
+    Path("tests/unit").mkdir(parents=True)
+    bad = Part("bad", "", 1, command="echo bad >>ran; test -e repaired", reads=["bad.md"])
+    good = Part("good", "", 1, command="echo good >>ran", cores=1)
+    monkeypatch.setattr(run_parts, "PARTS", {"bad": bad, "good": good})
+    monkeypatch.setattr(run_parts, "list_test_modules", lambda part: set(map(str, Path().rglob(f"*{part.name}.py"))))
 
-    def run():
+    def run(changed):
+        Path(changed).touch()
         Path("ran").write_text("")
-        return run_parts.main(["--resume", "records", "bad", "good"]), Path("ran").read_text().split()
+        return run_parts.main(["--full", "full"]), Path("ran").read_text().split()
 
-    assert run() == (1, ["bad", "good"])
-    Path("repaired").touch()
-    assert run() == (0, ["bad"])
-    assert run() == (0, [])
-    Path("source.py").touch()
-    assert run() == (0, ["bad", "good"])
+    assert run("Makefile") == (1, ["bad", "good"])
+    assert run("repaired") == (0, ["bad"])
+    assert run("other.md") == (0, [])
+    assert run("bad.md") == (0, ["bad"])
+    assert run("tests/unit/test_good.py") == (0, ["good"])
+    assert run("source.py") == (0, ["bad", "good"])
