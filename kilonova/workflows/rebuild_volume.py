@@ -170,7 +170,7 @@ def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
     root = _get_root_device(api, run)
     volume, old = root.volume_id or "", root.attachment_id or ""
     created: list[str] = []
-    run.on_fenced(lambda: _delete_unused(api, run, created), at_end=True)
+    run.on_lease_lost(lambda: _delete_unused(api, run, created), at_end=True)
     new = next((candidate for candidate in _list_attachment_ids(api, run, volume) if candidate != old), None)
     if new is None:
         new = disks.create_attachment(api, run.ctx, volume, run.subject)["id"]

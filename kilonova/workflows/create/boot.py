@@ -120,7 +120,7 @@ def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
         return Done(BootState(fault=run.params.fault))
     if not run.order.answered:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
-    run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
+    run.on_lease_lost(lambda: _release_unused_claims(api, uuids), at_end=True)
     pending, specs = request_queries.get_with_specs(api.cells.api, uuids)
     placed = _find_in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them

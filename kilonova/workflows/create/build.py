@@ -212,7 +212,7 @@ def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
         devices = port_devices.choose(api, run, server, interfaces, _get_selection(run), extra.pci_requests)
         interfaces = [entry | {"device": devices.get(entry["port"], {})} for entry in interfaces]
     created: list[str] = []
-    run.on_fenced(lambda: ports.delete_unused(api, created, run.state.vifs), at_end=True)
+    run.on_lease_lost(lambda: ports.delete_unused(api, created, run.state.vifs), at_end=True)
     user = run.ctx.with_token(user_token.get(api, run))
     vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=created, ctx=user)
     if not vifs:
@@ -227,7 +227,7 @@ def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     interfaces = run.params.interfaces
     if interfaces:
         user_ports = [entry["port"] for entry in interfaces if entry["port"]]
-        run.on_fenced(lambda: ports.rebind(api, run, user_ports))
+        run.on_lease_lost(lambda: ports.rebind(api, run, user_ports))
         ports.release(api, run.subject, run.ctx.project_id or "", user_ports, building=interfaces)
     return Done(write=lambda connection: _update_server(connection, run.subject, {"network_info": []}))
 

@@ -53,8 +53,8 @@ def prepare_devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
         run.note("volumes", True)
     created: dict[str, str] = {}  # by the device's uuid
     attached: list[str] = []
-    run.on_fenced(lambda: disks.delete_replaced(api, database, run.subject, created))
-    run.on_fenced(
+    run.on_lease_lost(lambda: disks.delete_replaced(api, database, run.subject, created))
+    run.on_lease_lost(
         lambda: disks.delete_unused(api, run.ctx, created.values(), attached, _get_used_ids(run)), at_end=True
     )
     volumes: dict[str, dict[str, Any]] = {}

@@ -146,7 +146,7 @@ class ActiveRun:
         entry.stale = entry.stale or row.eventful
         self._callbacks = callbacks
 
-    def on_fenced(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
+    def on_lease_lost(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
         self.compensations.append(Compensation(compensation, at_end))
 
     @property

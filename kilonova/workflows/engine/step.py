@@ -225,7 +225,7 @@ class Run(Protocol[Params_co, State_co]):
         """Return the newest delivered event of that name and key."""
         ...
 
-    def on_fenced(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
+    def on_lease_lost(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
         """Register a cleanup callback to run if another conductor takes the workflow over during this call.
 
         A conductor that stalls while creating a resource learns only at its next commit that it has lost the workflow.

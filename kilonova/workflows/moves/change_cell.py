@@ -62,7 +62,7 @@ def copy(api: ApiContext, run: CellRun) -> None:
 
     The server's version number tells which copy is newer, because it only increases, even across cells.
     """
-    run.on_fenced(partial(delete_unmapped, api, run.params.cell, run.subject), at_end=True)
+    run.on_lease_lost(partial(delete_unmapped, api, run.params.cell, run.subject), at_end=True)
     with api.cells.database(run.database).read() as connection:
         frozen, rows = servers.read(connection, run.subject), cross_cell_copy.read(connection, run.subject)
     run.note("read", True)  # fails if another conductor has taken over and may have unfrozen the rows

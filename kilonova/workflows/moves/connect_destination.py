@@ -26,7 +26,7 @@ from kilonova.workflows.moves.state import (
     get_source,
     get_source_host,
 )
-from kilonova.workflows.moves.sync_services import bind_ports, sync_if_fenced, sync_volumes
+from kilonova.workflows.moves.sync_services import bind_ports, sync_if_lease_lost, sync_volumes
 from kilonova.workflows.steps import agent_commands, disks, guest_shares, port_devices, ports, share_access
 from kilonova.workflows.steps.guest_spec import get_server
 
@@ -137,8 +137,8 @@ def revoke_shares(
 
 CONNECT: Final[MoveStep] = Step(
     "connect",
-    sync_if_fenced(agent_commands.retry_while_unreachable(connect, get_destination_host)),
-    sync_if_fenced(disconnect),
+    sync_if_lease_lost(agent_commands.retry_while_unreachable(connect, get_destination_host)),
+    sync_if_lease_lost(disconnect),
     why="No guest runs while ports, volumes and shares change their host. The undo keeps the source's attachments.",
     tries=TRIES,
 )

@@ -40,7 +40,7 @@ from kilonova.workflows.moves.state import (
     get_source_host,
     update_migration,
 )
-from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced, sync_volumes
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost, sync_volumes
 from kilonova.workflows.rebuild import mark_rebuild_start
 
 _DETACHED = "source_detached"  # note
@@ -79,7 +79,7 @@ def evacuate() -> Workflow[Move, MoveState]:
         ),
         Step(
             "release",
-            sync_if_fenced(release),
+            sync_if_lease_lost(release),
             NOTHING,
             why="The old host loses the shares, and the server no longer counts there.",
             tries=10,

@@ -35,7 +35,7 @@ from kilonova.workflows.moves.state import (
     get_selection,
     get_source,
 )
-from kilonova.workflows.moves.sync_services import sync_if_fenced, sync_volumes
+from kilonova.workflows.moves.sync_services import sync_if_lease_lost, sync_volumes
 from kilonova.workflows.steps import accelerators, agent_commands, disks, vif_plugging
 from kilonova.workflows.steps.guest_spec import build_guest, get_server, store_choices, with_root_image
 from kilonova.workflows.steps.preempt import is_overridden
@@ -221,7 +221,7 @@ def try_once(api: ApiContext, run: MoveRun, step_function: StepFunction[Any, Any
     If it fails, periodic reconcilers finish its work later.
     """
     try:
-        sync_if_fenced(step_function)(api, run)
+        sync_if_lease_lost(step_function)(api, run)
     except KilonovaError as error:
         LOG.warning("%s of server %s leaves work to the reconcilers: %s", run.name, run.subject, error.text)
 

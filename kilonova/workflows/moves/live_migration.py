@@ -19,7 +19,7 @@ from kilonova.workflows.moves import finish_on_destination, live_migration_conne
 from kilonova.workflows.moves.live_migration_steps import GuestLost, has_moved
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host, unschedule
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_destination_host, update_migration
-from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost
 from kilonova.workflows.steps import agent_commands, vif_plugging
 
 
@@ -28,7 +28,7 @@ def live_migration() -> Workflow[Move, MoveState]:
     """Move a running guest to another host. After a failure the server is on whichever host has the guest."""
     steps = (
         SETTLE,
-        replace(SCHEDULE, undo=sync_if_fenced(release_other_host)),
+        replace(SCHEDULE, undo=sync_if_lease_lost(release_other_host)),
         Step(
             "describe",
             live_migration_steps.describe,
@@ -38,7 +38,7 @@ def live_migration() -> Workflow[Move, MoveState]:
         try_on_each_host(*_build_preparation_steps()),
         Step(
             "plug",
-            sync_if_fenced(plug),
+            sync_if_lease_lost(plug),
             NOTHING,
             why="The network service prepares the interfaces on the destination. The undo of `connect` ends that.",
             tries=TRIES,
@@ -71,7 +71,7 @@ def live_migration() -> Workflow[Move, MoveState]:
         ),
         Step(
             "release",
-            sync_if_fenced(release),
+            sync_if_lease_lost(release),
             NOTHING,
             why="The source loses its bindings and attachments, and the migration its allocations.",
             tries=10,
@@ -86,10 +86,10 @@ def _build_preparation_steps() -> tuple[MoveStep, ...]:
     return (
         Step(
             "connect",
-            sync_if_fenced(
+            sync_if_lease_lost(
                 agent_commands.retry_while_unreachable(live_migration_connections.connect, get_destination_host)
             ),
-            sync_if_fenced(live_migration_connections.disconnect_other_host),
+            sync_if_lease_lost(live_migration_connections.disconnect_other_host),
             why="The destination gets inactive port bindings and its own volume attachments. The source keeps its own.",
             tries=TRIES,
         ),

@@ -43,7 +43,7 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """
     _check_agents(api, run)
     _compare_hypervisors(api, run)
-    _sync_if_fenced(api, run)
+    _sync_if_lease_lost(api, run)
     server = with_port_devices(api, run, build_destination_server(api, run))
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     vifs = tuple(_prepare_port(api, server, vif, ports.get(vif["id"])) for vif in server.network_info)
@@ -107,7 +107,7 @@ def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any
 
 def activate(api: ApiContext, run: MoveRun) -> None:
     """Activate the ports' bindings on the destination, which redirects their traffic."""
-    _sync_if_fenced(api, run)
+    _sync_if_lease_lost(api, run)
     for vif in run.state.vifs:
         with suppress(PortNotFound):
             api.network.activate_binding(vif["id"], get_destination_host(run) or "")
@@ -115,7 +115,7 @@ def activate(api: ApiContext, run: MoveRun) -> None:
 
 def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
     """Remove port bindings and volume attachments from every host but the one in the server's row."""
-    _sync_if_fenced(api, run)
+    _sync_if_lease_lost(api, run)
     server = get_server(api, run)
     _sync_bindings(api, server)
     bind_ports(api, server, server.network_info)  # updates device_owner's zone, and clears migrating_to
@@ -128,8 +128,8 @@ def _sync_bindings(api: ApiContext, server: Server) -> None:
             port_binding.sync_bindings(api, server, vif["id"])
 
 
-def _sync_if_fenced(api: ApiContext, run: MoveRun) -> None:
-    run.on_fenced(partial(_sync_after_end, api, run), at_end=True)
+def _sync_if_lease_lost(api: ApiContext, run: MoveRun) -> None:
+    run.on_lease_lost(partial(_sync_after_end, api, run), at_end=True)
 
 
 def _sync_after_end(api: ApiContext, run: MoveRun) -> None:

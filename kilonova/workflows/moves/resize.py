@@ -62,7 +62,7 @@ from kilonova.workflows.moves.state import (
     get_source_host,
     update_migration,
 )
-from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost
 from kilonova.workflows.steps import agent_commands, guest_shares, guest_spec
 from kilonova.workflows.steps.guest_spec import get_server
 
@@ -115,7 +115,7 @@ def resize() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "release",
-            sync_if_fenced(finish_on_destination.disconnect_source),
+            sync_if_lease_lost(finish_on_destination.disconnect_source),
             NOTHING,
             why="The source loses volumes and shares. It keeps the original guest, and the room for it.",
             tries=10,
@@ -159,7 +159,7 @@ def revert_resize() -> Workflow[Move, MoveState]:
         ),
         Step(
             "release",
-            sync_if_fenced(release_copy),
+            sync_if_lease_lost(release_copy),
             NOTHING,
             why="The server takes its allocations back from the migration, which frees the room of the copy.",
             tries=10,

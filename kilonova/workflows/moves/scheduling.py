@@ -28,7 +28,7 @@ from kilonova.workflows.create.group_policy import GroupPolicyViolation
 from kilonova.workflows.engine.step import NOTHING, TRIES, Alternates, Done, Outcome, Parked, Step
 from kilonova.workflows.moves import allocations
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_selection, get_source, update_migration
-from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost
 from kilonova.workflows.steps import guest_spec, late_heartbeats
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.preempt import wait_for_all_others
@@ -149,14 +149,14 @@ SETTLE: Final[MoveStep] = Step(
 )
 SCHEDULE: Final[MoveStep] = Step(
     "schedule",
-    sync_if_fenced(schedule),
-    sync_if_fenced(unschedule),
+    sync_if_lease_lost(schedule),
+    sync_if_lease_lost(unschedule),
     why="The migration keeps the room on the source, for the way back. The undo releases any destination.",
     tries=8,
 )
 _CLAIM: Final[MoveStep] = Step(
     "claim",
-    sync_if_fenced(claim),
+    sync_if_lease_lost(claim),
     NOTHING,
     why="Checks the server group again, and claims an alternate in the place of the host that was tried before.",
     tries=TRIES,

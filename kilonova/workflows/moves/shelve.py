@@ -25,7 +25,7 @@ from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import SWITCH
 from kilonova.workflows.moves.scheduling import SETTLE
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_source_host
-from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost
 from kilonova.workflows.moves.unshelve import check_image
 from kilonova.workflows.steps import agent_commands, root_image
 from kilonova.workflows.steps.guest_spec import get_server
@@ -97,7 +97,7 @@ def offload() -> Workflow[Move, MoveState]:
             NOTHING,
             why="The guest is deleted only when the server cannot go back to it. An agent that is down does it later.",
         ),
-        Step("release", sync_if_fenced(release), NOTHING, why="The room on the host becomes available.", tries=10),
+        Step("release", sync_if_lease_lost(release), NOTHING, why="The room on the host becomes available.", tries=10),
     )
     return Workflow("offload", Move, MoveState, steps, "switch", on_offload_done, on_offload_failed, on_offload_error)
 

@@ -75,7 +75,7 @@ def set_group_hosts(api: ApiContext, group: str | None, server: str, *hosts: str
         group_hosts.correct(api.cells.api, group, server, {host for host in hosts if host})
 
 
-def sync_if_fenced(step_function: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
+def sync_if_lease_lost(step_function: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
     """Wrap a step function to repair other services' state if another conductor takes over during the step.
 
     Ports, volumes, allocations and the server group are then synchronized with the server's database row, after the
@@ -83,7 +83,7 @@ def sync_if_fenced(step_function: StepFunction[Any, MoveState]) -> StepFunction[
     """
 
     def do(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-        run.on_fenced(partial(_sync_all, api, run, run.state), at_end=True)
+        run.on_lease_lost(partial(_sync_all, api, run, run.state), at_end=True)
         return step_function(api, run)
 
     return do

@@ -34,7 +34,7 @@ from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host
-from kilonova.workflows.moves.sync_services import sync_if_fenced
+from kilonova.workflows.moves.sync_services import sync_if_lease_lost
 from kilonova.workflows.steps import guest_spec, root_image
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.preempt import wait_for_all_others
@@ -64,7 +64,7 @@ def unshelve() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "release",
-            sync_if_fenced(release),
+            sync_if_lease_lost(release),
             NOTHING,
             why="The image and the reservations of volumes are not needed any more. The requested zone is pinned.",
             tries=10,

@@ -91,7 +91,7 @@ def delete_bound(api: ApiContext, server: str) -> None:
 def _create(api: ApiContext, run: AnyRun, profile: str) -> list[Doc]:
     run.note(_UNBOUND_BEFORE, sorted(_list_unbound(api, profile)))
     unrecorded: list[str] = []
-    run.on_fenced(partial(_delete_each, api, unrecorded))
+    run.on_lease_lost(partial(_delete_each, api, unrecorded))
     created = api.accelerators.create_requests(profile)
     unrecorded += [arq["uuid"] for arq in created]
     recorded = [{"uuid": arq["uuid"], "group": arq["device_profile_group_id"]} for arq in created]

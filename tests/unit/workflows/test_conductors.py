@@ -110,8 +110,8 @@ def test_a_compensation_of_a_stalled_conductor_sees_what_the_workflow_has_kept_a
     def slow(_world: Any, run: Run) -> Any:
         if run.epoch > 1:
             return Done({"by": run.epoch})
-        run.on_fenced(lambda: seen.append("at once"))
-        run.on_fenced(lambda: seen.append(run.state), at_end=True)
+        run.on_lease_lost(lambda: seen.append("at once"))
+        run.on_lease_lost(lambda: seen.append(run.state), at_end=True)
         two.expire()
         two.engines["b"].renew()
         two.engines["b"].poll()
@@ -151,7 +151,7 @@ def test_a_compensation_that_fails_is_tried_again(two: ConductorPair) -> None:
 
     def slow(_world: Any, run: Run) -> Any:
         if run.epoch == 1:
-            run.on_fenced(refuse, at_end=True)
+            run.on_lease_lost(refuse, at_end=True)
             two.expire()
             two.engines["b"].poll()
             two.pools["b"].run()
