@@ -11,6 +11,11 @@ from tests.differential.variants import ABSENT, get_schema, get_value, set_value
 VERSIONS = tuple(f"2.{minor}" for minor in range(1, 105))
 
 
+def is_in_nova(declaration):
+    """Return whether an operation or a query parameter exists in a microversion of the recorded Nova."""
+    return any(parse(version) in declaration.range for version in VERSIONS)
+
+
 def get_name(op):
     return " ".join(filter(None, (op.method, op.path, op.action)))
 

@@ -12,6 +12,7 @@ from tests.differential.normalize import normalize
 from tests.differential.session import NotificationSession, Session
 from tests.differential.suites import SUITES, get_cases
 
+PAGE = Path(__file__).parents[2] / "docs/compatibility/nova.md"
 RESPONSES = Path(__file__).parents[2] / "build" / "differential"
 """Nova's unchanged responses, with the whole messages: a line for each case in a file for each suite."""
 
@@ -37,7 +38,7 @@ def record_suite(suite, cases):
 
 
 def write_recording():
-    """Write the newest results of each case, and return the number of cases that have none."""
+    """Write the newest results of each case, and their number in the manual. Return how many cases have none."""
     earlier, results, missing = recording.load() if recording.FILE.exists() else {}, {}, 0
     for suite in SUITES:
         responses = read_responses(suite)
@@ -47,6 +48,8 @@ def write_recording():
             else:
                 missing += 1
     recording.save(results)
+    size = f"{len(results):,} cases with {sum(map(len, results.values())):,} requests"
+    PAGE.write_text(re.sub(r"[\d,]+ cases with [\d,]+ requests", size, PAGE.read_text("utf-8")), "utf-8")
     return missing
 
 

@@ -4,9 +4,9 @@ from functools import cache, partial
 
 from kilonova.api.compute.operations import OPS
 from tests.differential import notification_cases, other_examples, protocol_cases, scenario_cases, server_examples
-from tests.differential.operation_cases import derive, get_name
+from tests.differential.operation_cases import derive, get_name, is_in_nova
 
-OPERATIONS = {get_name(op): op for op in OPS if "{_" not in op.path}
+OPERATIONS = {get_name(op): op for op in OPS if "{_" not in op.path and is_in_nova(op)}
 EXAMPLES = {
     "flavors": other_examples.FLAVORS,
     "keys-and-groups": other_examples.KEYS_AND_GROUPS,

@@ -1,7 +1,6 @@
 """The recording covers the API, its page is up to date, and a replay finds planted differences."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -10,11 +9,11 @@ from tests.differential import recording
 from tests.differential.clouds import start_kilonova
 from tests.differential.known_differences import KNOWN, find_unlisted
 from tests.differential.known_notification_differences import KNOWN_IN_NOTIFICATIONS
-from tests.differential.operation_cases import get_body_schema, get_name
+from tests.differential.operation_cases import get_body_schema, get_name, is_in_nova
+from tests.differential.record import PAGE
 from tests.differential.suites import EXAMPLES, OPERATIONS, SUITES, get_cases
 from tests.differential.variants import get_alternatives
 
-PAGE = Path(__file__).parents[2] / "docs" / "compatibility" / "nova.md"
 ALL_EXAMPLES = [example for examples in EXAMPLES.values() for example in examples]
 
 
@@ -42,20 +41,19 @@ def test_each_field_and_each_query_parameter_is_varied():
         op, examples = OPERATIONS[name], [example for example in ALL_EXAMPLES if example.operation == name]
         declared = {field for version in ("2.1", "2.104") for field in _get_field_names(get_body_schema(op, version))}
         varied = {path[-1] for example in examples for path in example.get_varied_paths() if path}
-        declared |= {f"?{param.name}" for param in op.query.params} if op.query else set()
+        declared |= {f"?{param.name}" for param in op.query.params if is_in_nova(param)} if op.query else set()
         varied |= {f"?{param}" for example in examples for param in example.query}
         if declared - varied and name != "GET /servers/detail":  # which shares the query of GET /servers
             missing[name] = declared - varied
     assert missing == {}
 
 
-def test_the_page_has_the_listed_differences_and_the_size_of_the_recording():
-    text, results = PAGE.read_text(encoding="utf-8"), recording.load()
+def test_the_page_has_the_listed_differences():
+    text = PAGE.read_text(encoding="utf-8")
     rows = [
         line.split("|")[1].strip() for line in text.partition("\n## Differences")[2].splitlines() if line[:2] == "| "
     ]
     assert set(rows) - {"Case"} == {known.title for known in (*KNOWN, *KNOWN_IN_NOTIFICATIONS)}
-    assert f"{len(results):,} cases with {sum(map(len, results.values())):,} requests" in text
 
 
 def _find_paths(cloud, suite, label):

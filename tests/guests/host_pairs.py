@@ -94,8 +94,8 @@ class HostPair:
         """The guests, taps, sockets, TPMs and files that a host has."""
         host = self.driver.hypervisor(name)
         guests = call_with_retries(lambda: self.driver.guests(name))
-        cloud_databases = ((host.socket_dir, "*"), (host.tpm_path, "*"), (host.instances_path, f"*/migration.{name}.*"))
-        files = [path for place, pattern in cloud_databases if place for path in place.glob(pattern)]
+        locations = ((host.socket_dir, "*"), (host.tpm_path, "*"), (host.instances_path, f"*/migration.{name}.*"))
+        files = [path for place, pattern in locations if place for path in place.glob(pattern)]
         return [*guests, *interfaces.list_taps(host), *files]
 
 

@@ -167,23 +167,21 @@ def spread(items: list[Any], most: int | None) -> list[Any]:
 def disturb(walk: ScenarioRunner, scenario: Scenario, how: Disturbance, most: int | None = None) -> int:
     """Run a scenario with the disturbance at each fault point, or at `most` of them. Return the number of runs."""
     plain, findings = walk.plain(scenario), Findings(scenario)
-    cloud_databases = spread(_select_points(walk, scenario, plain, how), most)
-    for number in cloud_databases:
-        with findings.after(f"{how.name} {plain.cloud_databases[number - 1]}"):
+    points = spread(_select_points(walk, scenario, plain, how), most)
+    for number in points:
+        with findings.after(f"{how.name} {plain.points[number - 1]}"):
             faults = FaultPoints(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
             told = walk.tell(scenario, faults)
             assert faults.fired, "the fault was not made"
-            assert told.cloud_databases == plain.cloud_databases[:number], (
-                f"the fault was made {told.cloud_databases[-1]}"
-            )
+            assert told.points == plain.points[:number], f"the fault was made {told.points[-1]}"
             how.end(told, plain)
     findings.report()
-    return len(cloud_databases)
+    return len(points)
 
 
 def _select_points(walk: ScenarioRunner, scenario: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
     """Return the numbers of the fault points to test: of two with only reads between them, the second."""
-    kinds = [place.startswith("before") for place in plain.cloud_databases]
+    kinds = [place.startswith("before") for place in plain.points]
     if how.before_effects:
         return [number for number, looked in enumerate([*kinds[1:], False], 1) if not looked]
     if how.of_server and not plain.server:
@@ -207,7 +205,7 @@ def kill(walk: ScenarioRunner, scenario: Scenario, failure: StepFailure | None =
     plain = walk.tell(scenario, faults, change=failure.change if failure else None, failed=failure is not None)
     for number in spread(list(checkpoints), most):
         checkpoint = checkpoints[number]
-        with findings.after(f"killed {plain.cloud_databases[number - 1]}{f', {failure}' if failure else ''}"):
+        with findings.after(f"killed {plain.points[number - 1]}{f', {failure}' if failure else ''}"):
             told = walk.survive(scenario, plain, number, checkpoint, change=failure.change if failure else None)
             _assert_allowed_failure_state(scenario, told) if failure else _assert_carried_out(told, plain)
     findings.report()

@@ -100,12 +100,12 @@ class StateSummary(NamedTuple):
 class ScenarioResult:
     """The result of one run of a scenario.
 
-    places: the fault points passed, up to a disturbance. answered: how many of them came before the API response; None
+    points: the fault points passed, up to a disturbance. answered: how many of them came before the API response; None
     if the request failed. server: empty for scenarios without a server. runs: names of the workflows that ran, in order
     of completion, those in the API database first. failed: the workflows that did not succeed.
     """
 
-    cloud_databases: tuple[str, ...]
+    points: tuple[str, ...]
     answered: int | None
     before: StateSummary
     after: StateSummary
@@ -186,7 +186,7 @@ class ScenarioRunner:
         self._end(scenario, failed=change is not None)
         return replace(
             told,
-            cloud_databases=told.cloud_databases[:number],
+            points=told.points[:number],
             answered=answered,
             after=_summarize_state(self.cloud, told.server),
         )

@@ -43,7 +43,7 @@ def test_every_workflow_and_every_action_has_a_scenario() -> None:
 def test_workflows_that_override_others_wait_for_them_first() -> None:
     first = {workflow.name: _flat(workflow)[0].name for workflow in WORKFLOWS}
     without = sorted(name for name in TASK_STATE_WORKFLOWS if first[name] != "settle")
-    assert without == [], 'the first step must be Step("settle", others_end(), NOTHING, why=…)'
+    assert without == [], 'the first step must be Step("settle", wait_for_cancelled(), NOTHING, why=…)'
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)

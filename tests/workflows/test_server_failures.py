@@ -50,13 +50,12 @@ def failed_builds(cloud: Cloud) -> dict[str, int]:
 
 
 def test_a_host_that_fails_is_left_for_the_next_one(cloud: Cloud) -> None:
-    cloud.bad_hosts = EVERYWHERE - {"sim-0003"}
+    cloud.failing_spawns = 2
     server = only(run_scenario(cloud, lambda cloud: boot(cloud, devices=from_volume())))
     tried = [host for _, host in cloud.spawns]
-    if server.vm_state == "active":
-        assert server.host == "sim-0003" == tried[-1]
-    assert len(set(tried)) == len(tried) <= 3
-    assert {host for host, count in failed_builds(cloud).items() if count} == set(tried) - {"sim-0003"}
+    assert (server.vm_state, server.host) == ("active", tried[-1])
+    assert len(set(tried)) == len(tried) == 3
+    assert {host for host, count in failed_builds(cloud).items() if count} == set(tried[:-1])
 
 
 def test_after_as_many_hosts_as_are_to_be_tried_the_server_is_in_error(clouds: Callable[..., Cloud]) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.api.compute.operations import OPS
+from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.fields import Schema
 from kilonova.http.validate import clean_legacy_body
 from kilonova.http.versions import at
@@ -58,7 +59,7 @@ def test_the_documents_need_no_token(demo: ComputeClient) -> None:
     versions = nobody.get("/", service="/compute")["versions"]
     assert [(row["id"], row["status"], row["version"]) for row in versions] == [
         ("v2.0", "DEPRECATED", ""),
-        ("v2.1", "CURRENT", "2.104"),
+        ("v2.1", "CURRENT", list(MICROVERSIONS)[-1]),
     ]
     for path, name, href in (
         ("/v2", "v2.0", "/v2/"), ("/v2/", "v2.0", "/v2/"), ("/v2.1", "v2.1", "/v2.1/"), ("/v2.1/", "v2.1", "/v2.1/"),

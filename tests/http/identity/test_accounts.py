@@ -57,7 +57,7 @@ def test_starting_again_changes_nothing_but_the_addresses(identity: Identity, ad
             for noun in ("users", "projects", "roles", "services", "role_assignments", "domains")
         ]
 
-    before, cloud_databases = state(), admin.get("/v3/endpoints")["endpoints"]
+    before, endpoints = state(), admin.get("/v3/endpoints")["endpoints"]
     bootstrap(
         identity,
         admin_password="ignored",
@@ -67,7 +67,7 @@ def test_starting_again_changes_nothing_but_the_addresses(identity: Identity, ad
     )
     assert state() == before
     after = admin.get("/v3/endpoints")["endpoints"]
-    assert [row["id"] for row in after] == [row["id"] for row in cloud_databases]
+    assert [row["id"] for row in after] == [row["id"] for row in endpoints]
     image = id_of(admin, "services", "glance")
     assert {row["url"] for row in after if row["service_id"] == image} == {"https://images/v2"}
     assert all(row["url"].startswith("https://other:1/") for row in after if row["service_id"] != image)

@@ -55,11 +55,11 @@ def environment(tmp_path: Path) -> dict[str, str]:
 @pytest.fixture
 def kilonova(environment: dict[str, str], tmp_path: Path) -> Iterator[Run]:
     """Run the command to its end; whatever cloud it left behind is stopped afterwards."""
-    cloud_databases: set[Path] = {tmp_path / "data/kilonova"}
+    state_dirs: set[Path] = {tmp_path / "data/kilonova"}
 
     def run(*arguments: str, **more: str) -> subprocess.CompletedProcess[str]:
         if "--state-dir" in arguments:
-            cloud_databases.add(Path(arguments[arguments.index("--state-dir") + 1]))
+            state_dirs.add(Path(arguments[arguments.index("--state-dir") + 1]))
         return subprocess.run(
             [sys.executable, "-c", _PROGRAM, *arguments],
             env=environment | more,
@@ -70,7 +70,7 @@ def kilonova(environment: dict[str, str], tmp_path: Path) -> Iterator[Run]:
         )
 
     yield run
-    for place in cloud_databases:
+    for place in state_dirs:
         run("down", "--state-dir", str(place))
 
 

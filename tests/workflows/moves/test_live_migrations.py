@@ -208,12 +208,12 @@ def test_a_port_that_fails_on_the_destination_keeps_the_guest_on_its_source(clou
 
 def test_a_hard_reboot_follows_a_guest_that_left_while_its_state_was_reset(cloud: Cloud, server: str) -> None:
     def take_over() -> None:
-        if cloud_databases.passed[-1] == "after migrate":
+        if points.passed[-1] == "after migrate":
             lock_and_reset.reset(cloud.api, cloud.context, find(cloud.api, cloud.context, server), "active")
             request_action(cloud, server, "reboot-hard")
 
-    cloud.faults = cloud_databases = FaultPoints(each=take_over)
-    cloud_databases.armed = True
+    cloud.faults = points = FaultPoints(each=take_over)
+    points.armed = True
     migrate_live(cloud, server, OTHER)
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
     assert cloud.spawns[-1] == (server, OTHER)

@@ -256,7 +256,7 @@ def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioR
         except servers.ChangingCell:
             refused.append(number)
 
-    for number in range(1, len(walk.plain(scenario).cloud_databases) + 1):
+    for number in range(1, len(walk.plain(scenario).points) + 1):
         walk.tell(scenario, FaultPoints(number, lock))
         assert bool(get_live_servers(walk.cloud)[walk.server][1].locked_by) == (number not in refused)
     assert refused
