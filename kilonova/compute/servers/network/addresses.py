@@ -33,6 +33,12 @@ class FloatingIpNotAssociated(Conflict):
     code, message = "floating_ip_elsewhere", "Floating IP {address} is not associated with instance {server}."
 
 
+class FixedIpNotRemovable(Invalid):
+    """Neutron refuses to remove the address, for example because a floating IP is associated with it."""
+
+    code, message = "fixed_ip_not_removable", "Fixed IP {address} cannot be removed: {reason}"
+
+
 class NotOnNetwork(Invalid):
     """The server has no interface on the network on which an address was requested."""
 
@@ -92,12 +98,15 @@ def add_fixed(api: ApiContext, ctx: Context, found: FoundServer, network: str) -
 
 
 def remove_fixed(api: ApiContext, ctx: Context, found: FoundServer, address: str) -> None:
-    """Remove a fixed IP from the server's port. Raises ServerLocked and AddressNotOnServer."""
+    """Remove a fixed IP from the server's port. Raises ServerLocked, AddressNotOnServer and FixedIpNotRemovable."""
     actions.check(api, actions.ROWS["removeFixedIp"], found.server, ctx)
     for port in _list_ports(api, found):
         remaining = [fixed for fixed in port["fixed_ips"] if fixed["ip_address"] != address]
         if remaining != port["fixed_ips"]:
-            _set_fixed_ips(api, port, remaining)
+            try:
+                _set_fixed_ips(api, port, remaining)
+            except RemoteConflict as error:
+                raise FixedIpNotRemovable(address=address, reason=error.text) from None
             network_info.refresh_server(api, found.uuid)
             return
     raise AddressNotOnServer(server=found.uuid, address=address)

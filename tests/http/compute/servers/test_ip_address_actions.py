@@ -108,6 +108,13 @@ def test_a_fixed_address_is_added_and_removed(old: ComputeClient, servers: list[
         assert "has no interface on" in old.refused(400, "POST", path, {"addFixedIp": {"networkId": wrong}})
 
 
+def test_a_fixed_address_with_a_floating_ip_is_not_removed(old, servers, floating):
+    (fixed,) = addresses(old, servers[0], "fixed")
+    act(old, servers[0], "addFloatingIp", address=floating["ip"])
+    body = {"removeFixedIp": {"address": fixed}}
+    assert "cannot be removed" in old.refused(400, "POST", f"/servers/{servers[0]}/action", body)
+
+
 def test_a_locked_server_keeps_its_fixed_addresses(old: ComputeClient, servers: list[str], network: str) -> None:
     path = f"/servers/{servers[1]}/action"
     old.ok("POST", path, {"lock": None})
