@@ -48,10 +48,15 @@ def test_a_file_of_a_newer_format_is_refused_and_unchanged(name, tmp_path):
 def test_a_release_still_uses_files_that_state_their_format(release, code_of, tmp_path):
     for name, open_file in FILES.items():
         open_file(tmp_path / name).close()
-    program = (  # with the module names of the releases
-        "from kilonova.agent.state import AgentState; from kilonova.virt.simulated_store import GuestStore;"
-        "AgentState('.').keep_fact('by', 'release'); assert GuestStore('guests.db').on('host') == []"
+    program = (
+        "from kilonova.agent.persistent_state import AgentState; from kilonova.virt.simulated.store import GuestStore;"
+        "AgentState('.').set_value('by', 'release'); assert GuestStore('guests.db').list_guests('host') == []"
     )
+    if release in ("66f92a6", "cd224b9"):
+        program = (
+            "from kilonova.agent.state import AgentState; from kilonova.virt.simulated_store import GuestStore;"
+            "AgentState('.').keep_fact('by', 'release'); assert GuestStore('guests.db').on('host') == []"
+        )
     environment = os.environ | environment_of(code_of(release))
     subprocess.run([sys.executable, "-c", program], cwd=tmp_path, env=environment, check=True)
     assert query(tmp_path / "agent.db", "SELECT value, version FROM facts, file_format") == [("release", 1)]

@@ -50,7 +50,7 @@ def test_a_module_with_aliases_has_no_other_names():
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", ["66f92a6", "cd224b9", "9cb1806"])
+@pytest.mark.parametrize("release", release_names())
 def test_a_record_is_what_the_code_of_its_release_gives(release, tmp_path):
     made = json.loads(describe_tree(export(release, tmp_path.resolve())))
     assert {kind: find_breaks(entries, made[kind]) for kind, entries in record(release).items()} == {
