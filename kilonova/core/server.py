@@ -24,7 +24,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
     """One row of the table `instances`; the fields are its columns in their order.
 
     Memory is in MiB, disks are in GiB.
-    network_info: a list of vifs (`compute.networks`).
+    network_info: a list of vifs (`compute.servers.network.port_binding`).
     flavor: a FlavorSpec as a map.
     """
 
@@ -98,6 +98,16 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
         Earlier releases ignored some settings. Their servers keep their hardware, and are not checked for these.
         """
         return STRICT_HARDWARE in self.system_metadata
+
+
+def normalize_vifs(vifs: Iterable[dict[str, Any]]) -> None:
+    """Add the keys that earlier releases did not store to vifs that have just been read.
+
+    Only Neutron knows a missing `resources`: see `port_binding.with_resources`.
+    """
+    for vif in vifs:
+        vif.setdefault("details", {})
+        vif.setdefault("profile", {})
 
 
 class ServerExtra(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -38,11 +38,11 @@ def _describe_interface(vif: Doc, version: str) -> Doc:
     if vif.get("tag"):
         entry["tags"] = [vif["tag"]]
     if version >= "2018-08-27":
-        entry["vf_trusted"] = str((vif.get("profile") or {}).get("trusted")).lower() in ("true", "1")
+        entry["vf_trusted"] = str(vif["profile"].get("trusted")).lower() in ("true", "1")
     return entry
 
 
 def _get_vlan(vif: Doc, version: str) -> Doc:
     """Return the VLAN of an SR-IOV port, which the guest may have to set itself."""
-    vlan = int((vif.get("details") or {}).get("vlan") or 0)
+    vlan = int(vif["details"].get("vlan") or 0)
     return {"vlan": vlan} if vlan and version >= "2017-02-22" else {}

@@ -129,7 +129,7 @@ def to_nova(vif: Vif, neutron: NeutronCache, default_bridge: str) -> Row:
         "details": details,
         "devname": f"tap{vif['id']}"[:_MAX_LINK_NAME],
         "ovs_interfaceid": vif["id"] if on_switch else None,
-        "active": vif.get("active", True),
+        "active": vif["active"],
         "vnic_type": vif["vnic_type"],
         "profile": {key: value for key, value in vif["profile"].items() if key != DEVICE_PROFILE_KEY},
         "preserve_on_delete": not vif["ours"],

@@ -10,7 +10,7 @@ from kilonova.http.fields import UUID, Arr, Enum, Field, Obj, Str, wrap
 from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import NUMBER, TEXT, whole
 
-_NAME = Enum(
+EVENT_NAMES = Enum(
     "network-changed",
     "network-vif-plugged",
     "network-vif-unplugged",
@@ -26,7 +26,7 @@ _BODY = Obj(
         "events",
         Arr(
             Obj(
-                Field("name", _NAME, required=True),
+                Field("name", EVENT_NAMES, required=True),
                 Field("server_uuid", UUID, required=True),
                 Field("status", Enum("failed", "completed", "in-progress")),
                 Field("tag", Str(max=255)),

@@ -51,7 +51,7 @@ def get_hw_setting(server: Server, key: str) -> Any:
 
 
 def _has_accelerator_ports(_api: ApiContext, server: Server) -> bool:
-    return any(str(vif.get("vnic_type", "")).startswith("accelerator-direct") for vif in server.network_info)
+    return any(vif["vnic_type"].startswith("accelerator-direct") for vif in server.network_info)
 
 
 def _has_accelerators(api: ApiContext, server: Server) -> bool:

@@ -10,6 +10,7 @@ import msgspec
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
+from kilonova.compute.servers.network.port_binding import with_resources
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.pci.ports import list_requests as list_port_requests
@@ -157,7 +158,7 @@ def build_planning_specs(
             group = spec.group and msgspec.structs.replace(spec.group, hosts=(), members=())
             flavor = msgspec.convert(server.flavor, FlavorSpec)
             spec = msgspec.structs.replace(spec, flavor=flavor, group=group, security_groups=())
-            if any(vif.get("resources") for vif in server.network_info):
+            if any(with_resources(api, vif)["resources"] for vif in server.network_info):
                 interfaces = _list_interfaces(api, server)
             else:
                 interfaces = tuple(_build_interface(vif, {"id": vif["network"]["id"]}) for vif in server.network_info)
@@ -209,6 +210,6 @@ def _build_interface(
         "network": network,
         "port": vif["id"],
         "fixed_ip": None,
-        "vnic_type": vif.get("vnic_type", "normal"),
+        "vnic_type": vif["vnic_type"],
         "resource_request": resource_request,
     }

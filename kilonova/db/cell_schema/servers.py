@@ -1,10 +1,24 @@
 """Tables of servers: `instances` holds everything that server lists show, `instance_extra` rarely used data."""
 
+from typing import Any
+
 import sqlalchemy as sa
 
+from kilonova.core.server import normalize_vifs
 from kilonova.db.cell_schema.metadata import metadata
 from kilonova.db.columns import timestamps
 from kilonova.sql.types import Json, LongText, Timestamp, Uuid
+
+
+class _Vifs(sa.TypeDecorator[Any]):
+    """A JSON list of vifs, which every query returns in the current shape."""
+
+    impl, cache_ok, python_type = Json, True, list
+
+    def process_result_value(self, value: Any, dialect: sa.Dialect) -> Any:
+        normalize_vifs(value or ())
+        return value
+
 
 instances = sa.Table(
     "instances",
@@ -56,7 +70,7 @@ instances = sa.Table(
     sa.Column("metadata", Json, nullable=False),
     sa.Column("system_metadata", Json, nullable=False),  # image properties as image_*, and internal values
     sa.Column("flavor", Json, nullable=False),  # core.request_spec.FlavorSpec
-    sa.Column("network_info", Json, nullable=False),  # list of vifs, see workflows.build
+    sa.Column("network_info", _Vifs, nullable=False),
     sa.Column("security_groups", Json, nullable=False),  # requested names or ids, until the ports have them
     sa.Column("attachments", Json, nullable=False),  # [{id, delete_on_termination}] copied from block_device_mapping
     *timestamps(),

@@ -10,7 +10,7 @@ from kilonova.bus.guest import Disk
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import Selection
-from kilonova.core.server import Server
+from kilonova.core.server import Server, normalize_vifs
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Run
 
@@ -55,6 +55,9 @@ class BuildState(msgspec.Struct, frozen=True, omit_defaults=True):
     disks: tuple[Disk, ...] = ()
     attachments: tuple[str, ...] = ()
     arqs: tuple[dict[str, Any], ...] = ()
+
+    def __post_init__(self) -> None:
+        normalize_vifs(self.vifs)
 
 
 BuildRun = Run[Build, BuildState]

@@ -86,7 +86,7 @@ def with_port_devices(api: ApiContext, run: MoveRun, server: Server) -> Server:
 
 
 def _set_resources(vif: Vif, port: Vif) -> Vif:
-    profile = {key: value for key, value in vif.get("profile", {}).items() if key != "allocation"}
+    profile = {key: value for key, value in vif["profile"].items() if key != "allocation"}
     if port:
         profile["allocation"] = port["allocation"]
     return vif | {"profile": profile, "resources": port.get("resources", {})}

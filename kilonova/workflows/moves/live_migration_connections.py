@@ -92,9 +92,9 @@ def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any
     """
     if port is None:
         return port_binding.refresh_vif(vif, None)
-    host, kind = server.host or "", vif.get("vnic_type", "normal")
+    host, kind = server.host or "", vif["vnic_type"]
     try:
-        binding = api.network.create_binding(vif["id"], host, vnic_type=kind, profile=vif.get("profile"))
+        binding = api.network.create_binding(vif["id"], host, vnic_type=kind, profile=vif["profile"])
         if "ovn" not in (port["binding:vif_details"].get("bound_drivers") or {}).values():
             port_binding.announce_migration(api, port, host)  # Neutron's agents read it when the tap appears
     except PortNotFound:

@@ -12,6 +12,7 @@ from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import migration_setup
+from kilonova.compute.servers.network.port_binding import Vif, change_vifs, with_resources
 from kilonova.core import json
 from kilonova.core.pci.ports import get_device
 from kilonova.core.pci.requests import to_json
@@ -22,6 +23,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import ServerExtra
 from kilonova.core.server_location import Location
 from kilonova.db.queries import build_requests, servers, shares
+from kilonova.sql.connection import Connection
 from kilonova.workflows.create.boot import DuplicateClaim
 from kilonova.workflows.create.build import AlternateClaimFailed
 from kilonova.workflows.create.group_policy import GroupPolicyViolation
@@ -43,6 +45,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     database, server = api.cells.database(run.database), get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     spec = build_requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
+    vifs = {vif["id"]: with_resources(api, vif) for vif in server.network_info}
     source = Location(
         msgspec.convert(server.flavor, FlavorSpec),
         server.host,
@@ -52,8 +55,8 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         allocations.get_amounts(api.placement.get_allocations(run.subject)) if server.host else {},
         {
             vif["id"]: {"allocation": vif["profile"].get("allocation"), "resources": vif["resources"]}
-            for vif in server.network_info
-            if vif.get("resources")
+            for vif in vifs.values()
+            if vif["resources"]
         },
         extra.numa_topology,
         extra.pci_requests,
@@ -61,7 +64,16 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     )
     attached = tuple(share for share in shares.list_for_server(database, run.subject) if share.access_to)
     group = spec.group.uuid if spec is not None and spec.group is not None else None
-    return Done(MoveState(source, guest_spec.get_stored_disks(api, run), attached, group))
+    state = MoveState(source, guest_spec.get_stored_disks(api, run), attached, group)
+
+    def complete(vif: Vif) -> Vif:
+        return vif | {key: vifs.get(vif["id"], vif)[key] for key in ("profile", "resources")}
+
+    def store_resources(connection: Connection) -> None:
+        """Store what only Neutron knew, because a rollback needs it after the ports have moved."""
+        change_vifs(connection, run.subject, lambda stored: list(map(complete, stored)))
+
+    return Done(state, None if list(vifs.values()) == server.network_info else store_resources)
 
 
 def schedule(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:

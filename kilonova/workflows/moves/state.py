@@ -10,7 +10,7 @@ from kilonova.bus.guest import Disk, Share
 from kilonova.bus.live_migration import DriverData, Plan
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core.scheduling.request_spec import Selection
-from kilonova.core.server import BlockDevice, ServerShare
+from kilonova.core.server import BlockDevice, ServerShare, normalize_vifs
 from kilonova.core.server_location import Location
 from kilonova.db.queries import migrations
 from kilonova.sql.connection import Connection
@@ -55,6 +55,9 @@ class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
     offer: DriverData = {}
     plan: Plan | None = None
     choices: dict[str, str] = {}
+
+    def __post_init__(self) -> None:
+        normalize_vifs(self.vifs)
 
 
 MoveRun = Run[Move, MoveState]

@@ -115,7 +115,7 @@ def test_what_a_server_is_comes_back_to_the_microsecond_and_the_emoji(cell: Data
         locked_by="owner",
         launched_at=clock.utcnow(),
         flavor={"name": "f", "extra_specs": {}},
-        network_info=[{"id": 1, "on": True}],
+        network_info=[{"id": 1, "on": True, "details": {}, "profile": {}}],
         system_metadata={"image_x": "y"},
         attachments=[{"id": "v", "delete_on_termination": False}],
     )

@@ -15,7 +15,7 @@ from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core import json
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
+from kilonova.core.server import BlockDevice, ServerExtra, ServerShare, normalize_vifs
 from kilonova.metadata import device_addresses, openstack
 from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
@@ -51,6 +51,7 @@ def test_devices_have_the_addresses_that_the_host_knows() -> None:
         {"id": "vf", "mac": "m3", "details": {"vlan": "7"}, "profile": {"trusted": "True"}},
     ]
     disk = BlockDevice(uuid="u", source_type="blank", destination_type="local", device_name="/dev/sdb", tag="tmp")
+    normalize_vifs(vifs)
     data = GuestData(server("s", network_info=vifs), "cell", ServerExtra(), (disk,), None, b"")
     found = meta_data(data, DeviceAddress("tagged", "pci", "0000:00:03.0"), DeviceAddress("/dev/sdb", "scsi"))
     assert found["devices"] == [

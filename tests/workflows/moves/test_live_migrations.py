@@ -23,7 +23,7 @@ from tests.workflows.live_migration_scenarios import HOST, control_migration, mi
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.move_requests import evacuate, force_down
 from tests.workflows.scenario_runner import FaultPoints, _reconcile
-from tests.workflows.scenarios import from_volume, guaranteed_port, remove, request_action
+from tests.workflows.scenarios import detach_interface, from_volume, guaranteed_port, remove, request_action
 
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
@@ -252,6 +252,26 @@ def test_a_port_gets_its_bandwidth_from_the_destination(cloud: Cloud) -> None:
     assert (
         cloud.placement.show_provider(provider)["root_provider_uuid"] == get_live_servers(cloud)[server][1].compute_id
     )
+
+
+@pytest.mark.parametrize("then", ["failed move", "detach"])
+def test_the_bandwidth_of_a_port_that_the_first_release_has_stored_is_accounted_for(cloud: Cloud, then: str) -> None:
+    port = guaranteed_port(cloud)
+    (server,) = on_host(cloud, networks=[{"port": port}])
+    profile = cloud.network.show_port(port)["binding:profile"]
+    (vif,) = get_live_servers(cloud)[server][1].network_info
+    del vif["profile"], vif["details"], vif["resources"]
+    with cloud.files["cell1"].write() as connection:
+        servers.update(connection, server, {"network_info": [vif]})
+    if then == "detach":
+        detach_interface(cloud, server)
+        cloud.run()
+        assert assert_stable(cloud)[server].network_info == []
+    else:
+        cut_network(cloud)
+        migrate_live(cloud, server, OTHER)
+        assert end(cloud, server) == ("failed", HOST, states.ACTIVE)
+        assert cloud.network.show_port(port)["binding:profile"] == profile
 
 
 def test_an_evacuation_spares_a_guest_that_has_just_arrived_elsewhere(cloud: Cloud, moving: str) -> None:

@@ -37,7 +37,7 @@ from kilonova.core import ids
 from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unavailable
-from kilonova.core.server import Server
+from kilonova.core.server import Server, normalize_vifs
 from kilonova.db.queries import servers
 from kilonova.db.queries.workflows import journal, workflow_progress
 from kilonova.sql.connection import Connection
@@ -145,6 +145,9 @@ class DetachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
 
     vif: dict[str, Any]
     after: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        normalize_vifs([self.vif])
 
 
 def list_interfaces(api: ApiContext, found: FoundServer) -> list[Interface]:

@@ -11,12 +11,11 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from kilonova.clients.network import PortNotFound
 from kilonova.clients.placement import ConsumerConflict
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.network.port_binding import Vif, change_vifs
+from kilonova.compute.servers.network.port_binding import Vif, change_vifs, with_resources
 from kilonova.core.errors import Invalid
-from kilonova.core.scheduling.port_resources import Resources, add, get_allocated, get_request_groups, with_allocation
+from kilonova.core.scheduling.port_resources import Resources, add, get_request_groups, with_allocation
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
@@ -63,7 +62,7 @@ def _build_candidates_query(server: Server, entry: dict[str, Any]) -> str:
 
 def release(api: ApiContext, database: Database, server: str, vif: Vif) -> None:
     """Release the Placement resources of a vif's port. Raises the errors of `sync_allocations`."""
-    held = _get_vif_resources(api, vif)
+    held = with_resources(api, vif)["resources"]
     if not held:
         return
     with database.write() as connection:
@@ -112,18 +111,6 @@ def _sum_port_resources(api: ApiContext, database: Database, server: str) -> Res
     """Return the total resources held by all ports of a server."""
     row, total = servers.get(database, server), Resources()
     for vif in row.network_info if row is not None else ():
-        for provider, amounts in _get_vif_resources(api, vif).items():
+        for provider, amounts in with_resources(api, vif)["resources"].items():
             total[provider] = add(total.get(provider, {}), amounts)
     return total
-
-
-def _get_vif_resources(api: ApiContext, vif: Vif) -> Resources:
-    """Return the resources held by a vif's port. For vifs of release 0.1.0 they are read from Neutron."""
-    allocation = vif["profile"].get("allocation")
-    if "resources" in vif or not allocation:
-        return dict(vif.get("resources", {}))
-    try:
-        resource_request = api.network.show_port(vif["id"]).get("resource_request")
-    except PortNotFound:
-        return {}
-    return get_allocated({"port": vif["id"], "resource_request": resource_request, "allocation": allocation})

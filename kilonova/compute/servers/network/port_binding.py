@@ -104,7 +104,7 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], vif: Vif) -> dic
     port's PCI function on that host. The update also retries a failed binding and clears `migrating_to`.
     Raises PortNotFound.
     """
-    allocation = vif.get("profile", {}).get("allocation")
+    allocation = with_resources(api, vif)["profile"].get("allocation")
     profile = _omit_keys(_with_stored_device(port.get("binding:profile"), vif), "allocation", MIGRATING_TO)
     body = {
         "binding:host_id": server.host,
@@ -122,7 +122,7 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], vif: Vif) -> dic
 
 def _with_stored_device(profile: dict[str, Any] | None, vif: Vif) -> dict[str, Any]:
     """Return a port's binding profile with the function that its vif names, which the guest holds on its host."""
-    return with_device(profile, get_device(vif.get("profile"))) if "pci_request" in vif else profile or {}
+    return with_device(profile, get_device(vif["profile"])) if "pci_request" in vif else profile or {}
 
 
 def needs_rebinding(vif: Vif, port: dict[str, Any]) -> bool:
@@ -205,6 +205,17 @@ def to_vif(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
         "active": is_ready(port),
         "resources": get_allocated(entry),
     }
+
+
+def with_resources(api: ApiContext, vif: Vif) -> Vif:
+    """Return a vif with its `resources` and their allocation. Release 66f92a6 left them only in Neutron's port."""
+    if "resources" in vif:
+        return vif
+    for port in () if vif["ours"] else api.network.list_ports(id=vif["id"]):
+        if allocation := (port.get("binding:profile") or {}).get("allocation"):
+            entry = {"port": vif["id"], "resource_request": port.get("resource_request"), "allocation": allocation}
+            return vif | {"profile": vif["profile"] | {"allocation": allocation}, "resources": get_allocated(entry)}
+    return vif | {"resources": {}}
 
 
 def to_vif_network(network: dict[str, Any]) -> dict[str, Any]:
