@@ -11,7 +11,7 @@ from typing import Final
 from tools.distribution import ROOT, Failure
 
 RELEASES: Final = ROOT / "tests/upgrade/releases"
-"""A folder for each release, named by its version. The two that called themselves 0.1.0 are named by their commits."""
+"""A folder for each release, named by its version. Those up to 0.2.0 have no tag, and are named by their commits."""
 
 
 def release_names() -> list[str]:
