@@ -1,6 +1,5 @@
 """Prometheus metrics of a process: `Metric` declares a metric, `Meters` stores and serves the values.
 
-prometheus_client is imported late, at the first scrape or after many values, so that it does not slow down the start.
 If `PROMETHEUS_MULTIPROC_DIR` names a directory, values are kept in files there, and each of several processes that
 share a port reports the values of all.
 """
@@ -10,7 +9,6 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, Literal
 
@@ -21,7 +19,6 @@ DIRECTORY: Final = "PROMETHEUS_MULTIPROC_DIR"
 NO_OPERATION: Final = "none"
 """Value of the label for the operation when a request matched none."""
 
-_MAX_PENDING = 1000  # values that are kept before the library is imported
 _SAMPLE_SECONDS = 5.0  # between writes of the gauges to the shared files, from which other processes report them
 _METHODS = {"counter": "inc", "gauge": "set", "histogram": "observe"}  # of the library's classes
 
@@ -63,7 +60,6 @@ class Meters:
         self.on = on
         self._rows = tuple(rows)
         self._lock = threading.Lock()
-        self._pending: list[tuple[Metric, float, tuple[str, ...]]] = []  # values from before the library's import
         self._setters: dict[tuple[Metric, tuple[str, ...]], Callable[[float], object]] = {}
         self._readers: list[Reader] = []
         self._sampled: set[tuple[Metric, tuple[str, ...]]] = set()
@@ -71,9 +67,8 @@ class Meters:
         self._application: Any = None
         self._directory = os.environ.get(DIRECTORY, "") if on else ""
         self._sample_at = 0.0
-        if self._directory:
-            with self._lock:
-                self._open()
+        if on:
+            self._open()
 
     def record(self, metric: Metric, value: float = 1.0, *labels: str) -> None:
         """Add a value to a counter or histogram.
@@ -83,10 +78,10 @@ class Meters:
         if not self.on:
             return
         setter = self._setters.get((metric, labels))
-        if setter is not None:
-            setter(value)
-        else:
-            self._record_first(metric, value, labels)
+        if setter is None:
+            with self._lock:
+                setter = self._create_setter(metric, labels)
+        setter(value)
         if self._directory and clock.monotonic() >= self._sample_at:
             self._sample()
 
@@ -105,22 +100,9 @@ class Meters:
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         """Serve a scrape request: respond with all metrics in Prometheus' text format."""
-        with self._lock:
-            self._open()
         self._sample()
         page: Iterable[bytes] = self._application(environ, start_response)
         return page
-
-    def _record_first(self, metric: Metric, value: float, labels: tuple[str, ...]) -> None:
-        """Record a value for a metric and label combination that has not been used before."""
-        with self._lock:
-            if self._application is None:
-                self._pending.append((metric, value, labels))
-                if len(self._pending) % _MAX_PENDING == 0:
-                    with suppress(OSError, MemoryError):  # the import is tried again later
-                        self._open()
-                return
-            self._create_setter(metric, labels)(value)
 
     def _create_setter(self, metric: Metric, labels: tuple[str, ...]) -> Callable[[float], object]:
         """Create and cache the prometheus_client function that sets, adds or observes a value of the metric."""
@@ -144,9 +126,7 @@ class Meters:
             self._sampled = set(values)
 
     def _open(self) -> None:
-        """Import prometheus_client, create its metric objects and record the pending values."""
-        if self._application is not None:
-            return
+        """Create the metric objects. The library is imported here, because most commands have no metrics."""
         if self._directory and not os.path.isdir(self._directory):
             raise MetricsDirectoryMissing(path=self._directory)
         import prometheus_client as library
@@ -160,9 +140,6 @@ class Meters:
             MultiProcessCollector(registry)  # type: ignore[no-untyped-call]
         else:
             library.ProcessCollector(registry=registry)
-        for metric, value, labels in self._pending:
-            self._create_setter(metric, labels)(value)
-        self._pending.clear()
         self._application = library.make_wsgi_app(registry)
 
 

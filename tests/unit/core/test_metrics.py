@@ -74,8 +74,7 @@ import sys
 from kilonova.core.metrics import Meters, Metric
 eggs = Metric("eggs_total", "counter", "Eggs.")
 meters = Meters((eggs,), on={on})
-for _ in range({count}):
-    meters.record(eggs)
+meters.record(eggs)
 print("prometheus_client" in sys.modules)
 """
 
@@ -92,9 +91,9 @@ def run(code: str, **environ: str) -> str:
     return done.stdout.strip()
 
 
-@pytest.mark.parametrize(("on", "count", "imported"), [(True, 100, False), (True, 5000, True), (False, 5000, False)])
-def test_the_library_is_imported_when_numbers_have_piled_up(on: bool, count: int, imported: bool) -> None:
-    assert run(LAZY.format(on=on, count=count)) == str(imported)
+@pytest.mark.parametrize("on", [True, False])
+def test_the_library_is_imported_only_if_metrics_are_enabled(on: bool) -> None:
+    assert run(LAZY.format(on=on)) == str(on)
 
 
 AMONG_OTHERS = """
