@@ -6,9 +6,9 @@ When a test fails, a new release has changed such a part: adapt the module that 
 from __future__ import annotations
 
 import asyncio
-import importlib
 import inspect
 import logging
+import pkgutil
 import socket
 import threading
 import tomllib
@@ -20,40 +20,43 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql
 
-PARTS = {
-    "oslo_policy._checks": (
-        "_check",
-        "TrueCheck",
-        "FalseCheck",
-        "AndCheck",
-        "OrCheck",
-        "NotCheck",
-        "RuleCheck",
-        "RoleCheck",
-        "GenericCheck",
-    ),
-    "oslo_context.context": ("_request_store",),
-    "uvicorn.protocols.http.httptools_impl": ("HttpToolsProtocol", "RequestResponseCycle"),
-    "uvicorn.protocols.websockets.websockets_sansio_impl": ("WebSocketsSansIOProtocol",),
-    "re._parser": ("parse", "MAXREPEAT"),
-    "sys": ("_current_frames",),
-}
-USERS = {
-    "oslo_policy._checks": "kilonova/http/policy.py",
-    "oslo_context.context": "kilonova/core/context.py and kilonova/http/middleware.py",
-    "uvicorn.protocols.http.httptools_impl": "kilonova/http/server/connections.py",
-    "uvicorn.protocols.websockets.websockets_sansio_impl": "kilonova/http/server/server.py",
-    "re._parser": "kilonova/core/regex.py",
-    "sys": "kilonova/core/stack_dump.py",
-}
-BOUNDED = ("keystonemiddleware", "oslo.context", "oslo.messaging", "oslo.policy", "PyMySQL", "SQLAlchemy", "uvicorn")
+PARTS = (
+    ("oslo_config.cfg:ConfigOpts", "_validate_cli_options", "conf/load.py"),
+    ("oslo_config.iniparser:BaseParser", "_split_key_value", "conf/config_files.py"),
+    ("oslo_context.context", "_request_store", "core/context.py and http/middleware.py"),
+    ("oslo_messaging._drivers.amqpdriver:AMQPDriverBase", "_get_connection", "bus/transient_queues.py"),
+    ("oslo_messaging._drivers.impl_rabbit:Connection", "declare_fanout_consumer", "bus/transient_queues.py"),
+    ("oslo_policy._checks", "_check registered_checks get_extensions TrueCheck FalseCheck", "http/policy.py"),
+    ("oslo_policy._checks", "AndCheck OrCheck NotCheck RuleCheck RoleCheck GenericCheck", "http/policy.py"),
+    ("oslo_policy._parser", "parse_rule", "http/policy_files.py"),
+    ("re._parser", "parse MAXREPEAT", "core/regex.py"),
+    ("sqlalchemy:Select", "_generate_cache_key", "sql/prepared_statements.py"),
+    ("sys", "_current_frames", "core/stack_dump.py"),
+    ("uvicorn.protocols.http.httptools_impl", "HttpToolsProtocol RequestResponseCycle", "http/server/connections.py"),
+    ("uvicorn.protocols.websockets.websockets_sansio_impl", "WebSocketsSansIOProtocol", "http/server/server.py"),
+)
+BOUNDED = (
+    "keystonemiddleware", "oslo.config", "oslo.context", "oslo.messaging", "oslo.policy", "PyMySQL", "SQLAlchemy",
+    "uvicorn",
+)  # fmt: skip
 
 
-@pytest.mark.parametrize("module", PARTS)
-def test_the_private_apis_exist(module: str) -> None:
-    found = importlib.import_module(module)
-    missing = [name for name in PARTS[module] if not hasattr(found, name)]
-    assert not missing, f"{module} has no {', '.join(missing)} any more: adapt {USERS[module]}"
+@pytest.mark.parametrize(("owner", "names", "user"), PARTS)
+def test_the_private_apis_exist(owner: str, names: str, user: str) -> None:
+    missing = [name for name in names.split() if not hasattr(pkgutil.resolve_name(owner), name)]
+    assert not missing, f"{owner} has no {', '.join(missing)} any more: adapt {user}"
+
+
+def test_oslo_messaging_listens_through_the_connections_that_we_adapt() -> None:
+    """They are used in kilonova/bus/transient_queues.py."""
+    from oslo_messaging import Transport
+    from oslo_messaging._drivers.amqpdriver import AMQPDriverBase
+    from oslo_messaging._drivers.pool import ConnectionPool
+
+    assert "_driver" in Transport.__init__.__code__.co_names
+    assert "_connection_pool" in AMQPDriverBase.__init__.__code__.co_names
+    assert {"_get_connection", "declare_fanout_consumer"} <= set(AMQPDriverBase.listen.__code__.co_names)
+    assert list(inspect.signature(ConnectionPool.create).parameters) == ["self", "purpose", "retry"]
 
 
 def test_a_policy_check_takes_the_same_arguments() -> None:
