@@ -416,7 +416,7 @@ def render_guest_hardware() -> Iterator[str]:
     yield "The support matrix of [the libvirt driver](../deploy/libvirt-hosts.md): what it does with each flavor extra"
     yield "spec (with a colon), image property and request field that concerns a guest's hardware."
     yield ""
-    yield "- The API [validates image properties](../admin/images.md#image-properties) for every driver."
+    yield "- The API [validates image properties](behaviour/disks.md#image-properties) for every driver."
     yield "- If a server needs an absent feature, or a value that is not listed here, it goes to ERROR and its fault"
     yield "  says why. A rebuild that is refused keeps the old root disk. Simulated hosts make none of these checks."
     yield "- Of two names, the first that is set counts, unless the row says otherwise."

@@ -13,6 +13,7 @@ from tests.differential.operation_cases import get_body_schema, get_name, is_in_
 from tests.differential.record import PAGE
 from tests.differential.suites import EXAMPLES, OPERATIONS, SUITES, get_cases
 from tests.differential.variants import get_alternatives
+from tests.support.manual import list_row_titles
 
 ALL_EXAMPLES = [example for examples in EXAMPLES.values() for example in examples]
 
@@ -49,11 +50,8 @@ def test_each_field_and_each_query_parameter_is_varied():
 
 
 def test_the_page_has_the_listed_differences():
-    text = PAGE.read_text(encoding="utf-8")
-    rows = [
-        line.split("|")[1].strip() for line in text.partition("\n## Differences")[2].splitlines() if line[:2] == "| "
-    ]
-    assert set(rows) - {"Case"} == {known.title for known in (*KNOWN, *KNOWN_IN_NOTIFICATIONS)}
+    rows = list_row_titles(PAGE, "Compute and metadata APIs")
+    assert rows - {"Case"} == {known.title for known in (*KNOWN, *KNOWN_IN_NOTIFICATIONS)}
 
 
 def _find_paths(cloud, suite, label):

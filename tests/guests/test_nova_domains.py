@@ -9,8 +9,9 @@ from kilonova.virt.libvirt.host.connection import Connection
 from tests.guests.nova_domains import compare
 from tests.guests.nova_domains.cases import CASES
 from tests.guests.nova_domains.known_differences import IN_THE_GUEST, ON_THE_HOST
+from tests.support.manual import list_row_titles
 
-MANUAL = Path(__file__).parents[2] / "docs/compatibility/guest-hardware.md"
+MANUAL = Path(__file__).parents[2] / "docs/compatibility/nova.md"
 KNOWN = ON_THE_HOST | IN_THE_GUEST
 
 
@@ -33,4 +34,4 @@ def test_a_domain_differs_from_novas_only_in_known_ways(differences, case):
 
 def test_each_known_difference_occurs_and_the_manual_has_those_that_guests_see(differences):
     assert {find_reason(case, line) for case, lines in differences.items() for line in lines} - {None} == set(KNOWN)
-    assert set(re.findall(r"^\| (.+?) \|", MANUAL.read_text(), re.MULTILINE)) == {"Topic", *IN_THE_GUEST}
+    assert list_row_titles(MANUAL, "Guest hardware") == {"Topic", *IN_THE_GUEST}

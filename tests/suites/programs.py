@@ -21,7 +21,7 @@ def program(*names: str) -> str:
     """The path of the first of these programs that make has installed, or that is in PATH. Skips if there is none."""
     path = os.pathsep.join((str(TOOLS / "bin"), str(ROOT / ".venv-examples/bin"), os.environ["PATH"]))
     found = next(filter(None, (shutil.which(name, path=path) for name in names)), None)
-    return found or pytest.skip(f"{names[0]} is not installed: see `make help`")
+    return found or pytest.skip(f"{names[0]} is not installed: see `make list-parts`")
 
 
 def without(*prefixes: str) -> dict[str, str]:

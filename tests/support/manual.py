@@ -11,6 +11,12 @@ _STEP = re.compile(r"```sh\n(.*?)```\n\s*(?:```text\n(.*?)```)?", re.DOTALL)
 _SEPARATOR = "END-OF-STEP"
 
 
+def list_row_titles(page, heading):
+    """Return the first cells of the tables in a page's section."""
+    section = page.read_text(encoding="utf-8").partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    return set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE))
+
+
 def list_steps(page):
     """Return the `sh` blocks of a page, each with the `text` block that follows it, or else an empty string."""
     return _STEP.findall(page.read_text())

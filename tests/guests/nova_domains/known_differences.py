@@ -56,4 +56,4 @@ IN_THE_GUEST = {
         r"|devices/(\S+/(driver/@cache|rom)|input\[tablet|controller\[usb)).*",
     ),
 }
-"""Each key names a row of docs/compatibility/guest-hardware.md."""
+"""Each key names a row under "Guest hardware" in docs/compatibility/nova.md."""

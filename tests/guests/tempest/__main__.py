@@ -1,6 +1,6 @@
 """Runs tempest with logins against a new cloud with QEMU guests.
 
-It compares the results with docs/compatibility/tempest-guests.md.
+It compares the results with docs/compatibility/tempest.md.
 
 It exits with 1 when a test does not pass that is not in the document, or passes although it is.
 """
@@ -45,7 +45,7 @@ def main() -> int:
         modules = [name for name in suite.modules() if re.search(arguments.modules, name)]
         passed = [name for name, result in _results().items() if result.status == "success"]
         list(pool.map(partial(_run, cloud, arguments.tests, passed), modules))
-    return report(_results(), ROOT / "docs/compatibility/tempest-guests.md")
+    return report(_results(), "qemu")
 
 
 def _run(cloud: GuestCloud, regex: str, passed: Collection[str], module: str) -> None:

@@ -1,6 +1,6 @@
 """Runs tempest with logins on the controller of tests/openstack/cloud.
 
-It compares the results with docs/compatibility/tempest-openstack.md.
+It compares the results with docs/compatibility/tempest.md.
 
 It exits with 1 when a test does not pass that is not in the document, or passes although it is.
 """
@@ -43,7 +43,7 @@ def main():
     chosen = [name for name in modules if re.search(arguments.modules, name)]
     with ThreadPoolExecutor(arguments.processes) as pool:
         list(pool.map(partial(_run, arguments.tests), chosen))
-    return report(_results(), ROOT / "docs/compatibility/tempest-openstack.md")
+    return report(_results(), "openstack")
 
 
 def _run(regex, module):

@@ -65,12 +65,12 @@ def main(words: Sequence[str] | None = None) -> int:
     with tempfile.TemporaryDirectory() as place, cloud(Path(place)) as folder:
         results = run(folder, regex, arguments.processes)
     _keep_tracebacks(results)
-    return report(results, DOCUMENT)
+    return report(results, "simulated")
 
 
-def report(results: Mapping[str, Result], document: Path) -> int:
-    """Print what differs from a document, and the totals; the exit code."""
-    wrong = compare(results, exceptions(document.read_text(encoding="utf-8")))
+def report(results: Mapping[str, Result], run_name: str) -> int:
+    """Print what differs from the document's rows for a run, and the totals; the exit code."""
+    wrong = compare(results, exceptions(DOCUMENT.read_text(encoding="utf-8"), run_name))
     for line in wrong:
         print(line)
     counted = Counter(result.status for result in results.values())
@@ -99,7 +99,7 @@ def run(folder: Path, regex: str, processes: int) -> dict[str, Result]:
     def call(*command: str | Path, given: bytes | None = None) -> bytes:
         return subprocess.run(command, cwd=folder, env=environment, input=given, stdout=subprocess.PIPE).stdout
 
-    left_out = exceptions(DOCUMENT.read_text(encoding="utf-8").partition(NOT_RUN)[2])
+    left_out = exceptions(DOCUMENT.read_text(encoding="utf-8").partition(NOT_RUN)[2], "simulated")
     chosen = f"(?=.*(?:{regex})){NAMES}(?!{'|'.join(left_out)})"
     call(*stestr, "init")
     names = {_name(line) for line in call(*stestr, "list", chosen).decode().splitlines() if re.match(NAMES, line)}
@@ -120,9 +120,9 @@ def by_test(names: Iterable[str], told: Mapping[str, Result]) -> dict[str, Resul
     return {name: told.get(name) or told.get(f"setUpClass ({name.rpartition('.')[0]})", unknown) for name in names}
 
 
-def exceptions(text: str) -> list[str]:
-    """The names of tests, or patterns, in the tables of the document."""
-    return re.findall(r"^\| `([\w.*]+)` \|", text, re.MULTILINE)
+def exceptions(text: str, run_name: str) -> list[str]:
+    """The names of tests, or patterns, that the document's tables list for a run."""
+    return re.findall(rf"^\| `([\w.*]+)` \| [a-z, ]*\b{run_name}\b[a-z, ]*\| \w", text, re.MULTILINE)
 
 
 def compare(results: Mapping[str, Result], patterns: Sequence[str]) -> list[str]:

@@ -4,7 +4,7 @@ import pytest
 
 from tools import reference
 
-NOT_GENERATED = {"glossary.md"}
+NOT_GENERATED = {"glossary.md", "behaviour"}
 
 
 @pytest.fixture(scope="module")
