@@ -5,7 +5,9 @@ from __future__ import annotations
 import lzma
 import re
 from collections.abc import Iterator, Set
+from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -47,16 +49,28 @@ class Opened:
     expected: dict[str, Any]
 
 
+@contextmanager
+def open_release(release: str, place: Path) -> Iterator[Opened]:
+    expected = unpack(release, place)
+    with up(place / "state") as cloud:
+        yield Opened(cloud.login("demo"), cloud.login("admin"), expected)
+
+
 @pytest.fixture(scope="module", params=release_names())
 def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
-    place = tmp_path_factory.mktemp("old")
-    expected = unpack(request.param, place)
-    with up(place / "state") as cloud:
-        admin, demo = cloud.login("admin"), cloud.login("demo")
-        yield Opened(demo, admin, expected)
+    """A cloud that has finished the work that was under way."""
+    with open_release(request.param, tmp_path_factory.mktemp("old")) as opened:
+        assert_work_is_finished(opened)
+        yield opened
 
 
-def test_work_that_was_under_way_is_finished(old: Opened) -> None:
+@pytest.fixture(params=release_names())
+def own(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Opened]:
+    with open_release(request.param, tmp_path) as opened:
+        yield opened
+
+
+def assert_work_is_finished(old: Opened) -> None:
     work = old.expected["work"]
     wait_for_status(old.demo, work["built"], "ACTIVE", 60)
     wait_for_status(old.demo, work["halting"], "SHUTOFF", 60)
@@ -113,7 +127,6 @@ def test_the_catalogue_is_kept_and_groups_can_be_added(old: Opened) -> None:
 
 
 def test_quotas_count_the_servers_that_are_there(old: Opened) -> None:
-    wait_until(lambda: old.demo.status("GET", f"/servers/{old.expected['work']['doomed']}") == 404, 60)
     flavors = [server["flavor"] for server in old.demo.get("/servers/detail")["servers"]]
     used = old.demo.get("/limits")["limits"]["absolute"]
     found = [used[f"total{resource}Used"] for resource in ("Instances", "Cores", "RAM")]
@@ -159,8 +172,9 @@ def test_members_of_a_server_group_are_still_kept_apart(old: Opened) -> None:
     delete(demo, third, fourth)
 
 
-def test_everything_can_be_used_and_deleted(old: Opened) -> None:
-    made, demo = old.expected["made"], old.demo
+def test_work_is_finished_and_everything_can_be_used_and_deleted(own: Opened) -> None:
+    assert_work_is_finished(own)
+    made, demo = own.expected["made"], own.demo
     status, _, data = demo.transport.send(
         "GET", f"http://127.0.0.1:8774{IMAGE}/images/{made['uploaded']}/file", {"X-Auth-Token": demo.token}, None
     )
@@ -171,7 +185,7 @@ def test_everything_can_be_used_and_deleted(old: Opened) -> None:
     wait_for_volume_status(demo, made["disk"], "available")
     delete(demo, *(server["id"] for server in demo.get("/servers")["servers"]))
     demo.ok("DELETE", f"/snapshots/{made['snapshot']}", service=VOLUME)
-    ports = old.admin.get("/ports", service=NETWORK)["ports"]
+    ports = own.admin.get("/ports", service=NETWORK)["ports"]
     assert [port for port in ports if port["device_owner"].startswith("compute:")] == []
 
 
