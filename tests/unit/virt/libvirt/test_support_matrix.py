@@ -93,8 +93,8 @@ TESTED_ELSEWHERE = {
     "aggregate_instance_extra_specs:KEY": SCHEDULER[0],
     **dict.fromkeys(filter(re.compile("img_signature|trusted_").match, NOVA), "openstack/test_signed_images.py"),
     "hw:tpm_secret_security": "openstack/test_encrypted_tpms.py",
-    "guest_format": "http/compute/test_block_devices.py",
-    **dict.fromkeys(("hw_rescue_device", "hw_rescue_bus"), "http/compute/test_rescue.py"),
+    "guest_format": "http/compute/servers/test_block_devices.py",
+    **dict.fromkeys(("hw_rescue_device", "hw_rescue_bus"), "http/compute/servers/test_rescue.py"),
     **dict.fromkeys(("tag", "config_drive"), "guests/test_storage.py"),
 }
 OWN_TESTS = ("hw_floppy_bus", "os_require_quiesce")
