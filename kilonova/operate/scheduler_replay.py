@@ -122,7 +122,7 @@ class _Replay:
         return liveness.is_up(seen, self._at, self._down_time)
 
     def _record_placements(self, spec: RequestSpec, selections: Selections, servers: tuple[str, ...]) -> None:
-        rows, guest = dict(self._rows), requested_hardware(spec)
+        rows, guest = dict(self._rows), requested_hardware(spec, self._options.settings)
         for server, (winner, *_rest) in zip(servers, selections, strict=True):
             rows[winner.provider_uuid] = _add_server(rows[winner.provider_uuid], spec)
             if guest:

@@ -64,7 +64,7 @@ class HostSelector:
         self._ranked_for = ""  # the server for which `_order` was made
         self._applied: list[ClaimChange] = []  # changes by other decisions that `_states` include
         self._free_amounts: FreeAmounts | None = FreeAmounts(candidates.get_usage)  # None after `place_batch` failed
-        self._hardware = requested_hardware(request.spec)
+        self._hardware = requested_hardware(request.spec, request.settings)
         self._allocation_requests: dict[str, str] = {}  # server to the JSON that is claimed for it
 
     def place(self, server: str) -> bool:

@@ -333,7 +333,7 @@ def fit_guest(
     Returns a pair: the assignment or the reason for the failure, and the index of the chosen allocation candidate. If
     PCI devices are tracked in Placement, the host's first candidate whose devices fit is chosen.
     """
-    room = state.room
+    room, pack = state.room, pack or guest.pack
     if not state.offers:
         return fit(room, guest, state.limits, pack=pack), 0
     for number, offer in enumerate(state.offers):

@@ -172,7 +172,7 @@ class Scheduler:
                 error.details["heartbeats_missing"] = _has_missing_heartbeats(request.snapshot, activity)
                 raise
             providers = [row[0].provider_uuid for row in selections]
-            self._hosts.add_claims(providers, message.spec.flavor, requested_hardware(message.spec))
+            self._hosts.add_claims(providers, message.spec.flavor, requested_hardware(message.spec, self._settings))
             return selections
 
     def _release_deleted(self, message: SelectDestinations) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -12,14 +13,18 @@ from kilonova.core.scheduling.host_fit import HardwareRequest, hardware_request
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import Candidates
 from kilonova.scheduler.host_state import HostState, fit_guest
+from kilonova.scheduler.settings import SchedulerSettings
 
 
-def requested_hardware(spec: RequestSpec) -> HardwareRequest:
+def requested_hardware(spec: RequestSpec, settings: SchedulerSettings | None = None) -> HardwareRequest:
     """Return the server's NUMA topology and PCI requests; the result is falsy if it has neither.
 
+    settings: needed to choose the same NUMA cells as the host will.
     Raises TopologyInvalid if the requested topology is invalid.
     """
-    return hardware_request(spec.flavor, spec.image.properties, spec.pci_requests)
+    guest = hardware_request(spec.flavor, spec.image.properties, spec.pci_requests)
+    packs = settings is not None and settings.packing_host_numa_cells_allocation_strategy
+    return dataclasses.replace(guest, pack=True) if packs and guest else guest
 
 
 def with_devices(spec: RequestSpec) -> RequestSpec:

@@ -27,12 +27,14 @@ class HardwareRequest:
 
     physnets: names of physical networks.
     tunneled: whether it also has a port on a tunneled network.
+    pack: whether it prefers NUMA cells that are in use.
     """
 
     topology: GuestTopology | None = None
     requests: tuple[PciRequest, ...] = ()
     physnets: frozenset[str] = frozenset()
     tunneled: bool = False
+    pack: bool = False
 
     def __bool__(self) -> bool:
         return self.topology is not None or bool(self.requests)

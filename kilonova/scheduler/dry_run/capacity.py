@@ -100,7 +100,7 @@ def _fill_host(
     request: Request,
 ) -> _HostCapacity:
     """Place simulated servers on the host until it is full, using each of its allocation requests in turn."""
-    fits, limit, io_ops, hardware = 0, "", state.num_io_ops, requested_hardware(request.spec)
+    fits, limit, io_ops, hardware = 0, "", state.num_io_ops, requested_hardware(request.spec, request.settings)
     checks = [(row.name, check) for row in filters if (check := row.prepare(request)) is not None]
     free_slots = _count_free_group_slots(request, state.host)
     for allocation_request in requests:

@@ -53,6 +53,7 @@ class Planner:
         if unknown := placement.usages.keys() - inputs.snapshot.hosts.keys():
             inputs = dataclasses.replace(inputs, snapshot=inputs.pipeline.find_hosts(inputs.snapshot, unknown))
         self._filters, self._weighers = inputs.pipeline.filters, inputs.pipeline.weighers
+        self._settings = inputs.settings
         self._signed_weighers = _list_signed_weighers(inputs)
         self.model = HostModel(placement, inputs.snapshot, inputs.activity)
         self._requests = Requests(inputs, placement, self.model)
@@ -64,7 +65,7 @@ class Planner:
         if id(spec) not in self._needs:
             resources = sum_resources(spec)
             size = tuple(resources.get(name, 0) for name in LOAD_CLASSES)
-            self._needs[id(spec)] = spec, resources, size, requested_hardware(spec)
+            self._needs[id(spec)] = spec, resources, size, requested_hardware(spec, self._settings)
         return PlannedServer(uuid, *self._needs[id(spec)], self.model.index_by_name.get(host or ""), live)
 
     def move(self, server: PlannedServer, destination: Destination | None) -> None:

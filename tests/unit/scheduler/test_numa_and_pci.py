@@ -24,6 +24,7 @@ from kilonova.scheduler.host_state import (
     build_states,
     consume,
 )
+from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.topology import limits_for, requested_hardware
 from kilonova.scheduler.verdict import PASS, Verdict
 from kilonova.scheduler.weighers import pci
@@ -163,3 +164,12 @@ def test_the_agent_gets_the_ratios_for_a_guest_with_a_topology() -> None:
     asked = requested_hardware(request(flavor=flavor(cpu_policy="dedicated")).spec)
     assert limits_for(host(), asked) == {"cpu_allocation_ratio": 4.0, "ram_allocation_ratio": 1.0}
     assert limits_for(host(), HardwareRequest()) == {}
+
+
+@pytest.mark.parametrize("pack", [False, True])
+def test_only_packed_guests_leave_a_whole_cell_free(pack: bool) -> None:
+    small = flavor(2, cpu_policy="dedicated")
+    settings = SchedulerSettings(packing_host_numa_cells_allocation_strategy=pack)
+    guest = requested_hardware(request(flavor=small).spec, settings)
+    used = consume(consume(host(), small, guest), small, guest)
+    assert numa(used, flavor(6, cpu_policy="dedicated")).passed == pack
