@@ -68,7 +68,7 @@ def format_plain_error(status: int, text: str, environ: dict[str, Any]) -> Error
     """Return an error response that belongs to no operation, as text, HTML or JSON according to Accept."""
     title = REASONS[status]
     accept = str(environ.get("HTTP_ACCEPT", ""))
-    if "application/json" in accept:
+    if "application/json" in accept or status == 413:  # only programs send large bodies
         body = json.dumps({"message": text, "code": f"{status} {title}", "title": title})
         return status, (("Content-Type", "application/json"),), body
     if "text/html" in accept or "*/*" in accept:

@@ -181,10 +181,8 @@ def _build_responses(ops: list[AnyOp], version: Version) -> Document:
 
 def _build_error_content(status: int) -> Document:
     fault = {"$ref": "#/components/schemas/fault"}
-    if status != 413:
-        return {"application/json": {"schema": fault}}
-    text = {"schema": {"type": "string"}}  # the size of a body is checked before the request reaches an operation
-    return {"application/json": {"schema": {"anyOf": [fault, PLAIN_ERROR]}}, "text/html": text, "text/plain": text}
+    # The size of a body is checked before the request reaches an operation.
+    return {"application/json": {"schema": {"anyOf": [fault, PLAIN_ERROR]} if status == 413 else fault}}
 
 
 def _build_content(status: int, ops: list[AnyOp], version: Version) -> Document:

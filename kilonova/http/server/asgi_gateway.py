@@ -19,6 +19,7 @@ from typing import Any
 from kilonova.core.concurrency.host_waits import WaitLimit
 from kilonova.http import monitoring_paths
 from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
+from kilonova.http.error_format import format_plain_error
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.router import Router
 from kilonova.http.server import environ as environs
@@ -265,8 +266,8 @@ def _raise_on_disconnect(send: Send, connection: Connection) -> Send:
 
 
 async def _reject_body(body: RequestBody, send: Send) -> None:
-    text = b"The body of the request is too large.\n"
-    headers = [(b"content-type", b"text/plain"), (b"content-length", str(len(text)).encode()), _CLOSE]
+    _, _, text = format_plain_error(413, "The body of the request is too large.", {})
+    headers = [(b"content-type", b"application/json"), (b"content-length", str(len(text)).encode()), _CLOSE]
     await send({"type": "http.response.start", "status": 413, "headers": headers})
     await send({"type": "http.response.body", "body": text, "more_body": True})
     await body.discard()

@@ -128,9 +128,7 @@ def test_a_worker_thread_is_left_without_the_requests_context(app: Any, keystone
 
 
 def test_too_large_a_body_is_413_before_the_token_is_looked_at(app: Any, keystone: Keystone, echo: Echo) -> None:
-    status, headers, body = call(
-        app, method="POST", CONTENT_LENGTH="114689", HTTP_X_AUTH_TOKEN="t", HTTP_ACCEPT="application/json"
-    )
+    status, headers, body = call(app, method="POST", CONTENT_LENGTH="114689", HTTP_X_AUTH_TOKEN="t", HTTP_ACCEPT="*/*")
     assert status == 413
     assert json.loads(body)["code"].startswith("413")
     assert "x-compute-request-id" in headers

@@ -129,8 +129,7 @@ def test_each_format_of_the_response_to_a_body_that_is_too_large_is_described(ac
     _, headers, body = format_plain_error(413, "Too large.", {"HTTP_ACCEPT": accept})
     media_type = dict(headers)["Content-Type"].partition(";")[0]
     schema = DOCUMENT["paths"]["/servers"]["post"]["responses"]["413"]["content"][media_type]["schema"]
-    value = json.loads(body) if media_type == "application/json" else body.decode()
-    jsonschema.validate(value, schema | {"components": DOCUMENT["components"]})
+    jsonschema.validate(json.loads(body), schema | {"components": DOCUMENT["components"]})
 
 
 def test_custom_formats_are_described_in_words() -> None:
