@@ -8,6 +8,8 @@ from __future__ import annotations
 import errno
 import hashlib
 import itertools
+import logging
+import os
 import socket
 import tempfile
 from functools import cache
@@ -20,6 +22,7 @@ from oslo_config import cfg
 from kilonova.conf.errors import ConfigError
 from kilonova.core import log
 
+LOG = logging.getLogger(__name__)
 _RABBIT: Final = "oslo_messaging_rabbit"
 
 
@@ -34,7 +37,7 @@ def configure(options: Any, state_path: str) -> None:
         # An operator's command may run as root. A service could then not write to the queue manager's files.
         options.set_override("use_queue_manager", False, _RABBIT)
         return
-    locks = Path(lockutils.get_lock_path(options) or Path(state_path, "locks"))
+    locks = _get_lock_path(options, state_path)
     try:
         locks.mkdir(parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=locks).close()
@@ -46,6 +49,18 @@ def configure(options: Any, state_path: str) -> None:
     options.set_default("processname", service, _RABBIT)
     name, _ = _reserve_name(options[_RABBIT].hostname, options[_RABBIT].processname)
     options.set_override("processname", name, _RABBIT)
+
+
+def check_lock_path(options: Any, state_path: str) -> None:
+    """Warn if this user, who need not be the service's, could not write the queue manager's locks. Creates nothing."""
+    locks = _get_lock_path(options, state_path).absolute()
+    existing = next(path for path in (locks, *locks.parents) if os.path.exists(path))
+    if options[_RABBIT].use_queue_manager and not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
+        LOG.warning("[oslo_concurrency] lock_path: use_queue_manager needs %s, to which this user cannot write.", locks)
+
+
+def _get_lock_path(options: Any, state_path: str) -> Path:
+    return Path(lockutils.get_lock_path(options) or Path(state_path, "locks"))
 
 
 @cache

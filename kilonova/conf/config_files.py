@@ -76,14 +76,22 @@ class _Parser(iniparser.BaseParser):  # type: ignore[misc]
         self.assignments.append(Assignment(self._path, self._line, self._group, key, "\n".join(value)))
 
 
+def _parse_as_utf8(parser: Any) -> None:
+    with open(parser.filename, encoding="utf-8-sig") as file:
+        iniparser.BaseParser.parse(parser, file.readlines())
+
+
+# oslo.config has no setting for this. It uses the locale's encoding, and takes a byte order mark for text.
+cfg.ConfigParser.parse = _parse_as_utf8
+
+
 def read_assignments(paths: Iterable[str]) -> list[Assignment]:
     """Return the options of the files in order. Raises ConfigError if a file cannot be read or parsed."""
     assignments: list[Assignment] = []
     for path in paths:
         parser = _Parser(path)
         try:
-            text = text_files.read_text(os.path.expanduser(path), allow_bom=False)
-            text_files.check_locale(path, text)
+            text = text_files.read_text(os.path.expanduser(path))
             parser.parse(io.StringIO(text, newline=None))
         except text_files.FileInvalid as error:
             raise ConfigError(f"{error}.") from None

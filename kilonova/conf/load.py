@@ -44,22 +44,24 @@ def load(
     *,
     application: str = "compute",
     warn: bool = True,
+    invalid: dict[str, str] | None = None,
 ) -> cfg.ConfigOpts:
     """Load and validate an application's options: defaults, then the files in order, then `overrides`.
 
     overrides: literal values by `"group.name"` or `"name"`.
     warn: log the options in the files that have no effect. Services call `review` themselves instead.
+    invalid: receives the error for each invalid option, which then gets its default instead of raising.
     Raises ConfigError, which names the file, the line and the option. All options are validated here, not at first use.
     """
     paths = [str(path) for path in files]
     assignments = read_assignments(paths)
-    _check_reconcilers(assignments)
+    errors = _check_reconcilers(assignments)
     conf = _FileOptions()
     log.register(conf)
-    keys = [f"DEFAULT.{name}" for name in conf] if paths else []
+    defaults = dict.fromkeys(f"DEFAULT.{name}" for name in conf) if paths else {}
     for group, options in APPLICATIONS[application].items():
         conf.register_opts(add_deprecated_names(group, options), group=None if group == "DEFAULT" else group)
-        keys += [f"{group}.{option.dest}" for option in options]
+        defaults |= {f"{group}.{option.dest}": option.default for option in options}
     conf([], project="kilonova", default_config_files=paths, default_config_dirs=[])
     if application == "compute":
         conf.set_default("host", socket.gethostname())
@@ -67,8 +69,17 @@ def load(
     for key, value in (overrides or {}).items():
         group, _, name = key.rpartition(".")
         _override(conf, group or None, name, value)
-    for key in keys:
-        read_value(conf, key, assignments)
+    for key, default in defaults.items():
+        try:
+            read_value(conf, key, assignments)
+        except ConfigError as error:
+            errors[key] = str(error)
+            group, _, name = key.partition(".")
+            conf.set_override(name, default, group=None if group == "DEFAULT" else group)
+    if invalid is not None:
+        invalid.update(errors)
+    elif errors:
+        raise ConfigError("\n".join(errors.values()))
     if application == "compute" and conf.compute_driver in DRIVER_ALIASES:
         conf.set_override("compute_driver", DRIVER_ALIASES[conf.compute_driver])
     if warn:
@@ -76,12 +87,14 @@ def load(
     return conf
 
 
-def _check_reconcilers(assignments: Iterable[Assignment]) -> None:
-    """Raise ConfigError for an unknown option in `[reconcilers]`: a misspelled safeguard must fail, not only warn."""
+def _check_reconcilers(assignments: Iterable[Assignment]) -> dict[str, str]:
+    """Return an error for each unknown option in `[reconcilers]`: a misspelled safeguard must fail, not only warn."""
     known = sorted(option.dest for option in reconcilers.OPTS)
-    for line in assignments:
-        if line.group == "reconcilers" and line.name not in known:
-            raise ConfigError(f"{line.location}: [reconcilers] has no option {line.name}, only {' and '.join(known)}.")
+    return {
+        line.key: f"{line.location}: [reconcilers] has no option {line.name}, only {' and '.join(known)}."
+        for line in assignments
+        if line.group == "reconcilers" and line.name not in known
+    }
 
 
 def _override(conf: cfg.ConfigOpts, group: str | None, name: str, value: Any) -> None:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import ast
 import configparser
 import importlib.util
 import logging
+import logging.handlers
+import os
+import pkgutil
 import re
 import sys
 import traceback
@@ -33,6 +37,48 @@ def has_journal() -> bool:
     return importlib.util.find_spec("systemd") is not None
 
 
+def _read(path: str) -> str:
+    try:
+        text = text_files.read_text(path, allow_bom=False)
+        text_files.check_locale(path, text)
+    except text_files.FileInvalid as error:
+        raise LoggingConfigInvalid(f"[DEFAULT] log_config_append cannot be used: {error}.") from None
+    return text
+
+
+def check_file(path: str) -> None:
+    """Raise LoggingConfigInvalid for a faulty logging file. Applying it would create files and open connections."""
+    parser, text, section = configparser.ConfigParser(), _read(path), ""
+    try:
+        parser.read_string(text)
+        keys = {kind: _split(parser[f"{kind}s"]["keys"]) for kind in ("formatter", "handler", "logger")}
+        if "root" not in keys["logger"]:
+            raise KeyError("root")
+        for section in (f"{kind}_{name}" for kind, names in keys.items() for name in names):
+            _check_section(parser[section], keys)
+    except Exception as error:  # importing a class can raise any error
+        raise LoggingConfigInvalid(f"{_explain(path, text, error, section)}.") from None
+
+
+def _split(names: str) -> list[str]:
+    return [name.strip() for name in names.split(",")] if names else []
+
+
+def _check_section(section: configparser.SectionProxy, keys: dict[str, list[str]]) -> None:
+    is_logger, is_handler = section.name.startswith("logger_"), section.name.startswith("handler_")
+    logging.NullHandler(section.get("level", "NOTSET"))  # raises for an unknown level
+    handlers = set(_split(section["handlers"] if is_logger else "")) - set(keys["handler"])
+    if unknown := handlers | (set(_split(section.get("formatter", ""))) - set(keys["formatter"])):
+        raise KeyError(min(unknown))
+    if is_logger and section.name != "logger_root" and "qualname" not in section:
+        raise KeyError("qualname")
+    if name := section["class"] if is_handler else section.get("class"):
+        kind = pkgutil.resolve_name(f"logging.{name}" if hasattr(logging, name.partition(".")[0]) else name)
+        match ast.parse(section.get("args", "()").strip(), "args", "eval").body:
+            case ast.Tuple([ast.Constant(str(file)), *_]) if logging.FileHandler in getattr(kind, "__mro__", ()):
+                os.stat(os.path.dirname(os.path.abspath(file)))
+
+
 def apply_file(conf: Any, service: str) -> None:
     """Configure logging from the file in `log_config_append`. Raises LoggingConfigInvalid.
 
@@ -41,11 +87,7 @@ def apply_file(conf: Any, service: str) -> None:
     from oslo_log import log as oslo_log
 
     path = conf.log_config_append
-    try:
-        text = text_files.read_text(path, allow_bom=False)
-        text_files.check_locale(path, text)
-    except text_files.FileInvalid as error:
-        raise LoggingConfigInvalid(f"[DEFAULT] log_config_append cannot be used: {error}.") from None
+    text = _read(path)
     try:
         oslo_log.setup(conf, service)
     except Exception as error:  # the file contains Python expressions, so any error is possible
@@ -62,7 +104,7 @@ def apply_file(conf: Any, service: str) -> None:
         sys.stderr.write(f"kilonova: {path} discards the log: give the logger kilonova, nova or root a handler.\n")
 
 
-def _explain(path: str, text: str, error: BaseException) -> text_files.FileInvalid:
+def _explain(path: str, text: str, error: BaseException, section: str = "") -> text_files.FileInvalid:
     """Find the line and the cause for an error of `logging.config.fileConfig`."""
     if isinstance(error, RuntimeError) and isinstance(error.__context__, configparser.Error):
         error = error.__context__
@@ -76,7 +118,7 @@ def _explain(path: str, text: str, error: BaseException) -> text_files.FileInval
         keys = re.search(rf"(?ms)^\[{missing[1]}s\].*?^keys", text)
         line = text.count("\n", 0, keys.end()) + 1 if keys else None
         return text_files.FileInvalid(path, line, f"the section [{missing[0]}] is missing")
-    section = _find_section(error)
+    section = section or _find_section(error)
     header = re.search(rf"(?m)^\[{re.escape(section)}\]", text) if section else None
     line = text.count("\n", 0, header.start()) + 1 if header else None
     cause = f"{error} is missing" if isinstance(error, KeyError) else " ".join(str(error).split()).rstrip(".")

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from ssl import SSLContext
 from typing import Any, Final
 
 from kilonova.agent import hardware
@@ -18,9 +19,11 @@ from kilonova.conf.errors import ConfigError
 from kilonova.conf.load import load
 from kilonova.conf.review import Finding, Result, Review, review
 from kilonova.conf.unsupported_options import PROCESSES
+from kilonova.consoleproxy import settings as consoleproxy
 from kilonova.core import log, log_config
 from kilonova.core.errors import KilonovaError
 from kilonova.http.policy import Policy, load_compute_rules
+from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import settings as metadata
 from kilonova.placement import app, policy
 from kilonova.scheduler import registry
@@ -36,9 +39,10 @@ _CONTROL: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
 
 def review_files(files: Sequence[Path], services: Collection[str]) -> Review:
     """Return what becomes of each option of configuration files in some services. Nothing is connected."""
+    invalid: dict[str, str] = {}
     try:
-        conf = load(files, warn=False)
-        placement = load(files, application="placement", warn=False)
+        conf = load(files, warn=False, invalid=invalid)
+        placement = load(files, application="placement", warn=False, invalid=invalid)
     except ConfigError as error:
         return Review((Finding("", "", "invalid", str(error)),))
     # Some distributions set the driver in a file of their own, so a file with a [libvirt] group is checked for it.
@@ -52,13 +56,18 @@ def review_files(files: Sequence[Path], services: Collection[str]) -> Review:
     )
     keys = {problem.key for problem in problems}
     others = (finding for finding in found.findings if finding.result != "applied" or finding.key not in keys)
-    return Review((*others, *problems))
+    rest = (finding for finding in (*others, *problems) if finding.key not in invalid)
+    return Review((*(Finding("", key, "invalid", text) for key, text in invalid.items()), *rest))
 
 
 def check_settings(conf: Any, placement: Any, services: Collection[str], driver: str) -> Iterator[Finding]:
     """Yield the errors and warnings that the services would have for their settings and files. Nothing is connected."""
     readers: tuple[tuple[Collection[str], Callable[[], object]], ...] = (
-        (PROCESSES, lambda: log_config.check_levels(conf.default_log_levels)),
+        (PROCESSES, lambda: log_config.check_levels(conf.default_log_levels or ())),
+        (PROCESSES, lambda: conf.log_config_append and log_config.check_file(conf.log_config_append)),
+        (("api", "metadata", "consoleproxy", "placement", "embedded"), partial(_check_tls, conf)),
+        (("consoleproxy",), lambda: consoleproxy.from_conf(conf)),
+        (("consoleproxy",), lambda: (tls := _check_tls(conf)) and consoleproxy.restrict_tls(tls, conf)),
         (("api", "conductor"), lambda: compute.from_conf(conf)),
         (("api", "conductor"), lambda: PasswordCipher(conf.password_keys)),
         (("api", "conductor"), lambda: _check_notifications(conf)),
@@ -104,11 +113,18 @@ def _check_agent(conf: Any, driver: str) -> None:
     hardware.check_host(build_state(layout, size.vcpus, size.memory_mb, size.local_gb), settings)
 
 
+def _check_tls(conf: Any) -> SSLContext | None:
+    try:
+        return load_server_settings(conf).tls
+    except ConfigError as error:
+        raise ConfigError(f"[http] cert_file cannot be used: {error}") from None
+
+
 def _check_transport(conf: Any) -> None:
     if conf.transport_url:
-        from kilonova.bus import amqp
+        from kilonova.bus import amqp, queue_manager
 
-        amqp.build_messaging_options(conf)
+        queue_manager.check_lock_path(amqp.build_messaging_options(conf), conf.state_path)
 
 
 def _check_notifications(conf: Any) -> None:

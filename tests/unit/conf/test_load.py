@@ -10,6 +10,7 @@ from oslo_config import cfg
 
 from kilonova.conf.load import APPLICATIONS, COMPUTE, ConfigError, load
 from kilonova.conf.nova_options import GENERATED
+from kilonova.virt.libvirt.privileged import as_root
 
 
 def conf_file(tmp_path: Path, text: str, name: str = "kilonova.conf") -> Path:
@@ -92,11 +93,12 @@ def test_a_value_may_have_several_lines(tmp_path):
     assert load([conf_file(tmp_path, '[pci]\nalias = {"name":\n  "a"}\n')]).pci.alias == ['{"name":\n"a"}']
 
 
-def test_a_character_that_the_locale_lacks_is_reported_with_its_line(tmp_path, monkeypatch):
-    file = conf_file(tmp_path, "[quota]\n# café\n")
-    monkeypatch.setattr("locale.getpreferredencoding", lambda _set: "ascii")
-    with pytest.raises(ConfigError, match=r"conf:2: the locale's encoding ascii lacks a character"):
-        load([file])
+def test_a_file_is_utf8_in_every_locale_except_for_privsep(tmp_path, monkeypatch):
+    file = conf_file(tmp_path, "[DEFAULT]\nstate_path = é\n")
+    monkeypatch.setattr("locale.getpreferredencoding", lambda _: "ascii")
+    assert load([file]).state_path == "é"
+    with pytest.raises(ConfigError, match=r"conf:2: the locale's encoding"):
+        as_root.enable_helper([str(file)])
 
 
 def test_a_directory_is_no_file(tmp_path):
@@ -116,7 +118,7 @@ def test_warnings_match_names_as_the_parser_does(tmp_path, caplog):
     assert ["conf:3: [quota] key-pairs is unknown" in message for message in caplog.messages] == [True]
 
 
-@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-8-sig"])
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16"])
 def test_a_file_in_another_encoding_is_named(tmp_path, encoding):
     (tmp_path / "other.conf").write_text("# café\n[quota]\ncores = 7\n", encoding=encoding)
     with pytest.raises(ConfigError, match=r"other\.conf:1: save the file as UTF-8"):

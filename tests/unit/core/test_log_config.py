@@ -10,7 +10,7 @@ from oslo_log import log as oslo_log
 
 from kilonova.conf.load import load
 from kilonova.core import log, log_config
-from kilonova.core.log_config import LoggingConfigInvalid
+from kilonova.core.log_config import LoggingConfigInvalid, check_file
 
 FOR_NOVA = """[loggers]
 keys = root, nova
@@ -75,6 +75,7 @@ def test_the_settings_of_novas_logger_apply(set_up, capsys):
 
 def test_a_file_that_discards_the_log_is_reported(set_up, capsys):
     set_up(FOR_NOVA.replace("qualname = nova", "qualname = neutron"))
+    check_file("log.ini")
     assert "log.ini discards the log" in capsys.readouterr().err
 
 
@@ -94,6 +95,8 @@ def test_a_file_that_discards_the_log_is_reported(set_up, capsys):
 def test_a_mistake_in_the_file_is_reported_with_its_line(set_up, old, new, text):
     with pytest.raises(LoggingConfigInvalid, match=f"^{text}"):
         set_up(FOR_NOVA.replace(old, new))
+    with pytest.raises(LoggingConfigInvalid, match=f"^{text}"):
+        check_file("log.ini")
 
 
 def test_a_missing_file_is_named(set_up):

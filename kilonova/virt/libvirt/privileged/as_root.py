@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.conf.load import ConfigError
+from kilonova.core import text_files
 from kilonova.virt.libvirt.host.hypervisor import run_locally
 from kilonova.virt.libvirt.privileged import operations
 from kilonova.virt.libvirt.storage import guest_files
@@ -33,6 +34,11 @@ def enable_helper(config_files: Sequence[str]) -> None:
     """Use the helper from now on, and start it. Raises ConfigError if it cannot be started."""
     if _enabled.is_set():
         return
+    try:
+        for path in config_files:
+            text_files.check_locale(path, text_files.read_text(path, allow_bom=False))
+    except text_files.FileInvalid as error:
+        raise ConfigError(f"{error}, because privsep-helper reads it too.") from None
     if importlib.util.find_spec("oslo_privsep") is None:
         raise ConfigError("An agent without root needs oslo.privsep. Install Kilonova with the extra ports.")
     from oslo_config import cfg
