@@ -6,14 +6,14 @@ import logging
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql.engine import Database
-from kilonova.sql.error_kinds import format_error, is_unreachable
+from kilonova.sql.error_kinds import describe_unreachable, format_error, is_unreachable
 from kilonova.sql.urls import mask_password
 
 LOG = logging.getLogger(__name__)
@@ -25,7 +25,10 @@ _PING: Final = sa.text("SELECT 1")
 
 
 class DatabaseUnreachable(Unavailable):
-    code, message = "database_unreachable", "The database {database} does not answer: {reason}."
+    code, message = "database_unreachable", "The database {database} {problem}."
+
+    def __init__(self, text: str | None = None, /, **details: Any) -> None:
+        super().__init__(text, **details | {"problem": describe_unreachable(details.get("reason", ""))})
 
 
 class DatabaseRejected(Conflict):

@@ -47,6 +47,12 @@ def is_unreachable(error: BaseException) -> bool:
     return getattr(cause, "sqlite_errorcode", None) != sqlite3.SQLITE_ERROR
 
 
+def describe_unreachable(reason: str) -> str:
+    """Return what an unreachable database does, given the driver's message. psycopg has no code for a failed login."""
+    has_answered = reason.startswith(("FATAL:", "fe_sendauth:", "Access denied", "Unknown database"))
+    return f"{'refuses the connection' if has_answered else 'does not answer'}: {reason}"
+
+
 def is_value_refused(error: BaseException) -> bool:
     """Return whether the database refused a value, for example as too long for its column."""
     return is_sqlalchemy_error(error, "DataError")

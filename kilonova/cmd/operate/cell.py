@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import database_actions, table_output
 from kilonova.cmd.support.database_actions import Action, Option, build_flag
+from kilonova.core.errors import KilonovaError
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
 
 if TYPE_CHECKING:
@@ -57,7 +58,24 @@ def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     address = arguments.database_connection or database_urls.get_cell0_url(conf)
     registered = registry.map_cell0(api, address, _read_template_values(conf))
     print(f"cell0 {'is registered' if registered else 'was registered already'}: {mask_database_url(address)}")
+    _warn_if_unreachable(conf, address)
     return 0
+
+
+def _warn_if_unreachable(conf: Any, address: str) -> None:
+    """Warn of a cell's unusable database. It is no error: as with Nova, an installer may create it afterwards."""
+    from kilonova.conf import database_urls
+    from kilonova.sql import connectivity
+
+    database = database_urls.build_opener(conf)(address)
+    try:
+        with connectivity.translate_errors(database):
+            if database.dialect != "sqlite":  # connecting would create the file
+                connectivity.wait(database)
+    except KilonovaError as error:
+        print(f"kilonova: warning: {error.text} Create it, or correct its URL with `update_cell`.", file=sys.stderr)
+    finally:
+        database.dispose()
 
 
 def _create(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
@@ -71,6 +89,7 @@ def _create(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
         database_connection=get_database_url(arguments, conf),
         configured=_read_template_values(conf),
     )
+    _warn_if_unreachable(conf, get_database_url(arguments, conf))
     if arguments.verbose:
         print(uuid)
     return 0
@@ -113,6 +132,8 @@ def _update(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
         }
     disabled = True if arguments.disable else False if arguments.enable else None
     registry.update(api, arguments.cell_uuid, disabled=disabled, configured=_read_template_values(conf), **values)
+    if "database_connection" in values:
+        _warn_if_unreachable(conf, values["database_connection"])
     return 0
 
 

@@ -183,7 +183,7 @@ def _start_with_retries(
     """
     from kilonova.conf.load import ConfigError
     from kilonova.sql.deadlocks import is_deadlock
-    from kilonova.sql.error_kinds import format_error, is_unreachable
+    from kilonova.sql.error_kinds import describe_unreachable, format_error, is_unreachable
 
     while not stopped.is_set():
         try:
@@ -196,7 +196,7 @@ def _start_with_retries(
             if is_deadlock(error):
                 why = "Another process was changing the same data."
             elif is_unreachable(error):
-                why = f"The database does not answer: {format_error(error)}."
+                why = f"The database {describe_unreachable(format_error(error))}."
             else:
                 raise
         threads.check()  # the error of a thread is final, whatever its kind

@@ -154,6 +154,7 @@ def test_a_database_that_fails_does_not_keep_the_others_from_being_synced(synced
         "--database_connection",
         "mysql://u:secret@127.0.0.1:1/x",
     )
+    assert "warning: The database" in synced.err
     lines = synced.run("db", "sync", code=1)
     assert "cell0: " in lines
     assert "cell1: The database mysql+pymysql://u:****@127.0.0.1:1/x does not answer" in synced.err

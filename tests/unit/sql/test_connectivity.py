@@ -67,3 +67,8 @@ def test_what_a_database_refuses_is_one_sentence(tmp_path: Path) -> None:
     with pytest.raises(DatabaseRejected, match=r"x\.db refuses: no such table: things\.$"):  # noqa: SIM117
         with translate_errors(database), database.read() as connection:
             connection.execute(sa.text("SELECT * FROM things"))
+
+
+@pytest.mark.parametrize("reason", ['FATAL:  password authentication failed for user "u"', "Access denied for user"])
+def test_a_wrong_password_is_reported_as_a_refusal(reason: str) -> None:
+    assert "d refuses the connection" in DatabaseUnreachable(database="d", reason=reason).text
