@@ -64,4 +64,4 @@ def _stop_control_plane(arguments: argparse.Namespace, path: Path) -> None:
     if not stop(path, cloud.pid, timeout=max(0.0, deadline - clock.monotonic())):
         raise StopTimeout(pid=cloud.pid, seconds=arguments.timeout)
     print(f"Stopped the cloud at {cloud.url}. Its data is in {path}.")
-    print(f"To start it again: kilonova up{state_dir.format_option(path)}{cloud.config_options}")
+    print(f"To start it again: kilonova up{state_dir.format_option(path)}{cloud.options}")

@@ -174,7 +174,7 @@ def run(arguments: argparse.Namespace) -> int:
             settings = _build_settings(arguments, directory, port, config_files, file)
             settings = replace(settings, certificate=choose_certificate(path))
             try:
-                return _serve(settings, directory, become_ready, heading, arguments.detach)
+                return _serve(settings, directory, become_ready, heading, arguments)
             finally:
                 for line in qemu_guests.release_if_idle(path) if qemu_guests.are_enabled(path) else ():
                     print(line)
@@ -263,7 +263,7 @@ def _serve(
     directory: StateDir,
     become_ready: Callable[[], None],
     heading: list[str],
-    detached: bool,
+    arguments: argparse.Namespace,
 ) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
@@ -286,8 +286,12 @@ def _serve(
             given = settings.config_files[1:] if settings.twin else settings.config_files
             if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in given):
                 process["config_options"] = options
+            if options := _format_listen_options(arguments):
+                process["listen_options"] = options
             directory.write("process.json", process)
-        lines = heading + build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
+        lines = heading + build_banner(
+            settings, cloud.base_url, clock.monotonic() - _started, detached=arguments.detach
+        )
         lines[-1:-1] = _format_notices(notices, settings.config_files)
         print("\n".join(lines) + "\n", end="", flush=True)  # one write, so that `| head -1` does not end the cloud
         become_ready()
@@ -297,6 +301,18 @@ def _serve(
         directory.remove("process.json")
     threads.check()
     return 0
+
+
+def _format_listen_options(arguments: argparse.Namespace) -> str:
+    """Return the given options for the address and for TLS, quoted for a shell."""
+    values = {
+        "host": None if arguments.host == DEFAULT_HOST else arguments.host,
+        "port": None if arguments.port == DEFAULT_PORT else arguments.port,
+        "tls-cert": arguments.tls_cert and arguments.tls_cert.absolute(),
+        "tls-key": arguments.tls_key and arguments.tls_key.absolute(),
+    }
+    options = "".join(f" --{name} {shlex.quote(str(value))}" for name, value in values.items() if value is not None)
+    return f"{options} --tls" if arguments.tls else options
 
 
 def _format_notices(records: list[logging.LogRecord], files: Sequence[Path]) -> list[str]:

@@ -31,7 +31,7 @@ class CloudProcess:
     url: str | None = None
     hosts: int | None = None
     health: dict[str, Any] = field(default_factory=dict)
-    config_options: str = ""  # its --config-file options, quoted for a shell
+    options: str = ""  # those that a restart must repeat, quoted for a shell
 
 
 def read_state(path: Path) -> CloudProcess:
@@ -43,7 +43,7 @@ def read_state(path: Path) -> CloudProcess:
         return CloudProcess("starting")
     health = read_health(process["url"])
     state = "silent" if health is None else "ready"
-    options = process.get("config_options", "")
+    options = process.get("listen_options", "") + process.get("config_options", "")
     return CloudProcess(state, process["pid"], process["url"], process.get("hosts"), health or {}, options)
 
 

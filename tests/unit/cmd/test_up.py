@@ -209,5 +209,5 @@ def test_wrong_usage_makes_nothing(kilonova: Run, tmp_path: Path, arguments: tup
 
 def test_the_restart_hint_has_the_configuration(kilonova, tmp_path):
     (file := tmp_path / "my.conf").write_text("[quota]\ncores = 1\n")
-    kilonova("up", "--detach", "--port", "0", "--config-file", str(file))
-    assert f"To start it again: kilonova up --config-file {file}\n" in kilonova("down").stdout
+    kilonova("up", "--detach", "--port", "0", "--tls", "--config-file", str(file))
+    assert f"To start it again: kilonova up --port 0 --tls --config-file {file}\n" in kilonova("down").stdout
