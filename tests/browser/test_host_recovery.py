@@ -81,6 +81,7 @@ def test_an_unfenced_host_is_evacuated_only_after_its_name_is_typed(
         add_servers(cloud, f"sim-000{number}", f"app{number}", 2 + number % 3, "m1.medium")
     add_fault(cloud, "host-unreachable", host=HOST, fencing="fails")
     expect(recovery).to_contain_text("What to do: Repair the fence device")
+    expect(recovery).not_to_contain_text("`")
     expect(card(page, HOST).locator(".heading .badge")).to_have_text("down")
     screenshot(page, "page-recovery")
     button(recovery, "Confirm that the host is off").press("Enter")

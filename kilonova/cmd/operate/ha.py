@@ -1,6 +1,7 @@
 """`kilonova ha`: enables the fencing of failed hosts, and shows and controls the recovery of their servers.
 
-The exit code is 1 if a recovery needs an operator, or if a plan leaves a protected server behind.
+The exit code is 1 if a recovery needs an operator, or if a plan leaves a protected server behind. It is 2 if no plan
+could be made.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import Any, Final
 
 from kilonova.cmd.support import api_clients, table_output
 from kilonova.core import clock
-from kilonova.core.errors import Invalid
+from kilonova.core.errors import Invalid, KilonovaError
 from kilonova.core.escaping import to_printable, to_url_segment
 
 _MODE_COMMANDS: Final = {
@@ -76,6 +77,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Change a mode or give an order, and print the result."""
+    if arguments.do == "plan":
+        return _show_plan(arguments)
     call = partial(api_clients.call_plainly, api_clients.create_scheduler_client(arguments))
     if arguments.do in _MODE_COMMANDS:
         _show_overview(call("PUT", "/ha/modes", {"mode": _build_mode(arguments)})["ha"], arguments.format)
@@ -88,11 +91,25 @@ def run(arguments: argparse.Namespace) -> int:
             raise Invalid("--wait needs a host.")
         return _show_overview(call("GET", "/ha")["ha"], arguments.format)
     path = f"/hosts/{to_url_segment(arguments.host)}/recovery"
-    if arguments.do == "plan":
-        members = call("GET", f"{path}-plan")["servers"]
-        _show_table(members, ("Server", "Name", "Priority", "Destination", "Reason"), arguments.format)
-        return int(any(member["status"] == "stays" and member["priority"] is not None for member in members))
     return _run_for_recovery(arguments, call, path)
+
+
+def _show_plan(arguments: argparse.Namespace) -> int:
+    path = f"/hosts/{to_url_segment(arguments.host)}/recovery-plan"
+    try:
+        members = api_clients.call_plainly(api_clients.create_scheduler_client(arguments), "GET", path)["servers"]
+    except KilonovaError as error:
+        print(f"kilonova: {to_printable(error.text, keep_lines=True)}", file=sys.stderr)
+        return 2
+    _show_table(members, ("Server", "Name", "Priority", "Destination", "Reason"), arguments.format)
+    return int(any(member["status"] == "stays" and member["priority"] is not None for member in members))
+
+
+def _expects_recovery(call: Call, host: str) -> bool:
+    """Return whether a host has no recovery yet, and gets one if it fails."""
+    overview = call("GET", "/ha")["ha"]
+    is_watched = host in overview["hosts"] and overview["hosts"][host]["mode"] != "off"
+    return is_watched and all(recovery["host"] != host for recovery in overview["recoveries"])
 
 
 def _build_mode(arguments: argparse.Namespace) -> Document:
@@ -106,15 +123,19 @@ def _build_mode(arguments: argparse.Namespace) -> Document:
 def _run_for_recovery(arguments: argparse.Namespace, call: Call, path: str) -> int:
     order = ("PUT", path, {"recovery": {"order": arguments.do}})
     request = {"status": ("GET", path), "fence": ("POST", path)}.get(arguments.do, order)
-    recovery, last_summary = call(*request)["recovery"], ""
     try:
+        if arguments.do == "status" and arguments.wait and _expects_recovery(call, arguments.host):
+            print(f"Waiting for a recovery of {arguments.host} to begin.", file=sys.stderr)
+            while _expects_recovery(call, arguments.host):
+                clock.sleep(_POLL_S)
+        recovery, last_summary = call(*request)["recovery"], ""
         while arguments.wait and recovery["status"] in ("suspected", "fencing", "evacuating"):
             if last_summary != _format_summary(recovery):
                 print(last_summary := _format_summary(recovery), file=sys.stderr)
             clock.sleep(_POLL_S)
             recovery = call("GET", path)["recovery"]
     except KeyboardInterrupt:
-        print("\nThe recovery continues in the background.", file=sys.stderr)
+        print("\nAny recovery continues in the background.", file=sys.stderr)
         return 130
     if arguments.format == "json":
         print(json.dumps(recovery, indent=2))

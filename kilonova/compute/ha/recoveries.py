@@ -123,6 +123,9 @@ def _confirm_off(connection: Connection, api: ApiContext, ctx: Context, cell: st
         recovery = transitions.follow_heartbeat(connection, recovery)
     if host_recoveries.lock_agent(connection, recovery.host) != (recovery.last_heartbeat, recovery.agent_epoch):
         return "the host has sent a heartbeat since"
+    is_unchecked = recovery.responds is None and {e.status for e in recovery.events} <= {"suspected", "cancelled"}
+    if is_unchecked and not recovery.ordered:
+        return f"the host has not been checked yet. {'Wait' if recovery.status in PENDING else 'Retry the recovery'}"
     if recovery.responds:
         remedy = "wait for the next one" if recovery.status in PENDING else "retry the recovery"
         return f"the host responded to the last check. If it is off now, {remedy}"

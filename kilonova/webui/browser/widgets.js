@@ -1,5 +1,5 @@
 /** Small components that several views use. */
-import { html, useState } from "./ui.js";
+import { html, useState, withCode } from "./ui.js";
 
 const TONES = {
   good: ["ACTIVE"],
@@ -18,7 +18,8 @@ export const toneOfFill = (fill) => (fill >= 95 ? "bad" : fill >= 75 ? "warn" : 
 export const Status = ({ status }) => html`<span class="badge ${toneOf(status)}">${status}</span>`;
 
 /** The message of an error, if there is one. */
-export const Problem = ({ error }) => (error ? html`<p class="problem" role="alert">${error.message}</p>` : null);
+export const Problem = ({ error }) =>
+  error ? html`<p class="problem" role="alert">${withCode(error.message)}</p>` : null;
 
 /** The same for data that is polled, without a lost connection, which the header of the page shows already. */
 export const PollProblem = ({ error }) => (error?.status === 0 ? null : html`<${Problem} error=${error} />`);

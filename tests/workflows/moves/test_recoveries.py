@@ -7,7 +7,7 @@ import pytest
 from kilonova.compute.ha import modes, recoveries
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import Context
-from kilonova.db.queries import migrations
+from kilonova.db.queries import host_recoveries, migrations
 from kilonova.virt.driver import GuestFailed
 from kilonova.workflows.moves.recovery import MAX_ATTEMPTS
 from tests.workflows import move_requests
@@ -170,3 +170,12 @@ def test_protected_servers_are_started_when_their_host_reboots_before_it_is_fenc
         cloud.beat()
     cloud.run()
     assert describe(cloud, servers) == [(resumed, False), ("stopped", False)]
+
+
+def test_a_host_cannot_be_confirmed_off_before_its_first_check(cloud):
+    with cloud.files["cell1"].write() as connection:
+        seen, epoch = host_recoveries.lock_agent(connection, HOST)
+        events = (host_recoveries.Event(seen, "suspected", ""),)
+        host_recoveries.add(connection, host_recoveries.Recovery("r", HOST, seen, epoch, "suspected", events))
+    with pytest.raises(recoveries.RecoveryConflict, match="not been checked"):
+        recoveries.give_order(cloud.api, cloud.context, HOST, "confirm-off")

@@ -1,6 +1,6 @@
 /** The servers of a plan, a batch or a recovery: those that move, and those that cannot. */
 import { count, number } from "../format.js";
-import { html, useState } from "../ui.js";
+import { html, useState, withCode } from "../ui.js";
 
 const PAGE = 50;
 const STATUSES = { moving: "accent", waiting: "muted", moved: "good", gone: "muted" };
@@ -37,7 +37,7 @@ function Server({ server: { server, name, status, source, destination, priority,
       <a href="#/servers/${server}">${name || server}</a>
       <span class="route">${route}</span>
       ${withStatus && html`<span class="badge ${STATUSES[status]}">${status}</span>`}
-      <small class="muted">${[...(status === "stays" ? [] : plan), more.reason, gone].filter(Boolean).join(" ")}</small>
+      <small class="muted">${withCode([...(status === "stays" ? [] : plan), more.reason, gone].filter(Boolean).join(" "))}</small>
     </li>`;
 }
 

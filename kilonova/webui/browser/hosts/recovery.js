@@ -3,7 +3,7 @@ import { api, session } from "../api.js";
 import { timeOfDay } from "../format.js";
 import { FormDialog, TaskResult, useTask } from "../forms.js";
 import { troubleOf } from "../health.js";
-import { html, useEffect, useState } from "../ui.js";
+import { html, useEffect, useState, withCode } from "../ui.js";
 import { hostPath } from "./live.js";
 import { withSource } from "./marks.js";
 import { Moves, Progress } from "./moves.js";
@@ -67,7 +67,7 @@ export function Recovery({ recovery, onChange }) {
   return html`
     <section class="stack part" aria-label="Recovery of ${host}">
       <div class="row spread"><h3>Recovery of ${host}</h3><${RecoveryStatus} status=${status} /></div>
-      <p>${reason}</p>
+      <p>${withCode(reason)}</p>
       ${task && html`<p class="task"><b>What to do:</b> ${task}</p>`}
       <${Progress} servers=${servers} verb="evacuated" />
       ${orders.length > 0 && html`<div class="row">${orders.map(button)}</div>`}
@@ -85,7 +85,7 @@ function event({ time, status, reason, user_id: user }) {
     <li>
       <time class="muted" datetime=${time} title=${time}>${timeOfDay(time)}</time>
       <span>
-        <b class=${STATUSES[status].tone}>${status}</b> ${reason}
+        <b class=${STATUSES[status].tone}>${status}</b> ${withCode(reason)}
         ${user && html` <span class="muted">By ${user === session.user.id ? session.user.name : user}.</span>`}
       </span>
     </li>`;
