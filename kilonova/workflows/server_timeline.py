@@ -100,7 +100,7 @@ def _add_workflow(action: ActionTimeline, row: journal_history.WorkflowRecord) -
     action.periods += log.timeline
     if row.state not in journal_statements.ENDED:
         action.result, action.end = RUNNING, now_ms()
-        if log.since and not log.end:
+        if log.since:
             action.periods.append(
                 state_machine.build_period(log, get_step_name(row.name, row.step), RUNNING, action.end)
             )

@@ -98,7 +98,7 @@ def _iter_step_entries(period: Period, origin: int, internals: bool) -> Iterator
         seconds=period.milliseconds / 1000,
         result=period.result,
         attempt=period.attempt,
-        host=(activity.host or None) if internals else None,
+        host=_get_responsible_host(period) if internals else None,
         text=_format_error(period, internals),
     )
     yield step
@@ -112,13 +112,21 @@ def _iter_step_entries(period: Period, origin: int, internals: bool) -> Iterator
         yield replace(part, kind="phase", name=name, seconds=spent / 1000)
 
 
+def _get_responsible_host(period: Period) -> str | None:
+    """Return the host that got a step's command, unless the step failed elsewhere. Commands fail with status 500."""
+    failure = period.failure
+    if period.activity is None or (failure and failure.status != 500 and failure.code != "host_silent"):
+        return None
+    return period.activity.host or None
+
+
 def _format_error(period: Period, internals: bool) -> str | None:
     failure = period.failure
     if failure is None:
         return None
     if internals or failure.code == CANCELLED or failure.status in (403, 413):  # quotas and permissions
         return failure.text
-    culprit = "The host" if period.activity and period.activity.host else "A service of the cloud"
+    culprit = "The host" if _get_responsible_host(period) else "A service of the cloud"
     return f"{culprit} could not do it ({failure.code})."
 
 

@@ -11,7 +11,7 @@ from kilonova.compute.cloud_status import WaitingWorkflow
 from kilonova.core import clock
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.step import COMMAND
-from kilonova.workflows.engine.timeline import POLLING
+from kilonova.workflows.engine.timeline import CLEANUP, POLLING
 from kilonova.workflows.server_timeline import get_step_name, to_milliseconds
 
 _BATCHES: Final = ("move_batch", "recover_host")
@@ -19,10 +19,14 @@ _BATCHES: Final = ("move_batch", "recover_host")
 
 def describe(row: WaitingWorkflow) -> dict[str, Any]:
     """Return a workflow's step, what it waits for and since when, and the error after which it waits to retry."""
-    waits_for, milliseconds, error = _find_wait(row)
+    try:
+        log = state_machine.decode(row.log)
+    except state_machine.JournalNewer:
+        log = None
+    waits_for, milliseconds, error = _find_wait(row, log)
     since = datetime.fromtimestamp(milliseconds / 1000, UTC).replace(tzinfo=None)
     return {
-        "step": get_step_name(row.name, row.step),
+        "step": CLEANUP if log and log.end else get_step_name(row.name, row.step),
         "waits_for": waits_for,
         "since": clock.iso_z(since),
         "seconds": max(0, int((clock.utcnow() - since).total_seconds())),
@@ -30,15 +34,13 @@ def describe(row: WaitingWorkflow) -> dict[str, Any]:
     }
 
 
-def _find_wait(row: WaitingWorkflow) -> tuple[str, int, str | None]:
+def _find_wait(row: WaitingWorkflow, log: state_machine.Log | None) -> tuple[str, int, str | None]:
     changed = to_milliseconds(row.updated_at)
     if row.state == "held":
         return "its API request", changed, None
     if not row.has_conductor:
         return "a conductor", changed, None
-    try:
-        log = state_machine.decode(row.log)
-    except state_machine.JournalNewer:
+    if log is None:
         return "unknown: a newer release runs it", changed, None
     if log.activity.waits:
         event, since = log.activity.waits[-1]

@@ -1,4 +1,4 @@
-"""The problems of a running all-in-one cloud, for `kilonova status`: hosts, failed servers and injected faults."""
+"""The problems of a running all-in-one cloud, for `kilonova status`: hosts, failed servers, retries and faults."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.humanize import format_list
 
 _SERVER_LIMIT: Final = 100
+_ERROR_LIMIT: Final = 3
 
 
 def list_compute_services(arguments: argparse.Namespace) -> list[dict[str, Any]]:
@@ -27,6 +28,7 @@ def find(path: Path) -> dict[str, Any]:
         services = list_compute_services(arguments)
         query = f"/servers?all_tenants=1&status=ERROR&limit={_SERVER_LIMIT}"
         failed = api_clients.call(api_clients.create_compute_client(arguments), "GET", query)["servers"]
+        status = api_clients.call(api_clients.create_scheduler_client(arguments), "GET", "/status")["status"]
         faults = _list_faults(arguments)
     except KilonovaError as error:
         return {"unknown": error.text}
@@ -34,6 +36,7 @@ def find(path: Path) -> dict[str, Any]:
         "down_hosts": [one["host"] for one in services if one["state"] == "down"],
         "disabled_hosts": {one["host"]: one["disabled_reason"] for one in services if one["status"] == "disabled"},
         "failed_servers": [server["name"] for server in failed],
+        "retried_errors": sorted({row["error"] for row in status["workflows"] if row["error"]}),
         "faults": [{"id": fault["id"], "description": fault["description"]} for fault in faults],
     }
 
@@ -52,5 +55,6 @@ def to_rows(problems: dict[str, Any]) -> list[tuple[str, str]]:
     disabled = [f"{host} ({reason})" if reason else host for host, reason in problems["disabled_hosts"].items()]
     lists = {"down": problems["down_hosts"], "disabled": disabled, "in ERROR": problems["failed_servers"]}
     rows = [(label, format_list(names)) for label, names in lists.items() if names]
+    rows += [("retrying", error) for error in problems["retried_errors"][:_ERROR_LIMIT]]
     rows += [(f"fault {fault['id']}", fault["description"]) for fault in problems["faults"]]
     return rows or [("problems", "none")]

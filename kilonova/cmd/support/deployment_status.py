@@ -14,7 +14,7 @@ from kilonova.core.humanize import format_count, format_list
 Doc = dict[str, Any]
 
 _MAX_WAIT: Final = 900  # seconds; a longer wait of a workflow is a problem
-_MAX_WAIT_FOR_CONDUCTOR: Final = 30  # seconds; twice a conductor's lease
+_MAX_WAIT_IN_OUTAGE: Final = 30  # seconds, for a conductor or a retry; twice a conductor's lease
 _LONG_WORKFLOWS: Final = ("move_batch", "recover_host", "live_migration")
 _DOWN: Final = ("down", "forced down")
 
@@ -79,8 +79,8 @@ def _find_recovery_problems(status: Doc) -> Iterator[str]:
 
 def _find_workflow_problems(status: Doc) -> Iterator[str]:
     def is_overdue(row: Doc) -> bool:
-        if row["waits_for"] == "a conductor":
-            return bool(row["seconds"] > _MAX_WAIT_FOR_CONDUCTOR)
+        if row["waits_for"] in ("a conductor", "a retry"):
+            return bool(row["seconds"] > _MAX_WAIT_IN_OUTAGE)
         return row["seconds"] > _MAX_WAIT and row["name"] not in _LONG_WORKFLOWS
 
     for cause, number in Counter(row["waits_for"] for row in status["workflows"] if is_overdue(row)).items():

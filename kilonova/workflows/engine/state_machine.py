@@ -15,7 +15,15 @@ import msgspec
 from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.db.queries.workflows.journal import FORMAT
 from kilonova.workflows.engine.step import NOTHING, Alternates, Failure, Step, Workflow
-from kilonova.workflows.engine.timeline import MAX_PERIODS, POLLING, Activity, Period, add_wait, shorten_failure
+from kilonova.workflows.engine.timeline import (
+    CLEANUP,
+    MAX_PERIODS,
+    POLLING,
+    Activity,
+    Period,
+    add_wait,
+    shorten_failure,
+)
 
 CANCELLED = "cancelled"
 """Failure code of a cancelled workflow. No other candidate is tried after it."""
@@ -206,6 +214,14 @@ def finish_undo(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
 
 
+def finish_cleanup(checkpoint: Checkpoint, now: int, failure: Failure | None = None) -> Checkpoint:
+    """Return the last checkpoint of a failed workflow. failure: why its failure handler was given up."""
+    log = checkpoint.log
+    if log.tries:  # a handler that succeeds at once gets no entry
+        log = _append_period(log, build_period(log, CLEANUP, "abandoned" if failure else "done", now, failure))
+    return Checkpoint(log.end or "undone", max(0, checkpoint.step), log)
+
+
 def needs_candidate(checkpoint: Checkpoint) -> bool:
     """Return whether the steps of a failed attempt are all undone, so that the next alternate host can be tried."""
     back = checkpoint.log.back
@@ -289,6 +305,8 @@ def build_period(log: Log, step: str, result: str, now: int, failure: Failure | 
     """Return the timeline entry for the current try of a step, from its start until `now`."""
     activity = None if log.activity == _IDLE else log.activity
     spent, undo = max(0, now - log.since), log.back is not None
+    if log.end:
+        step, undo = CLEANUP, False
     return Period(step, result, log.since, spent, log.attempt, undo, activity, shorten_failure(failure))
 
 

@@ -381,11 +381,12 @@ def _run_closing_hook(services: EngineServices, run: ActiveRun) -> bool:
     hook: FailureHook[Any, Any] | None = workflow.on_failed
     if log.end == "failed":
         hook = workflow.on_error or workflow.on_failed
-    checkpoint = Checkpoint(log.end or "undone", max(0, run.checkpoint.step), log)
     record = _record_end(services, run, failure)
     try:
         write = hook(services.api, run, failure) if hook else None
-        return _commit_transition(services, run, checkpoint, (write, record))
+        return _commit_transition(
+            services, run, state_machine.finish_cleanup(run.checkpoint, now_ms()), (write, record)
+        )
     except sql.LostWorkflow:
         raise
     except Exception as error:
@@ -393,9 +394,10 @@ def _run_closing_hook(services: EngineServices, run: ActiveRun) -> bool:
         _raise_if_engine_retries(run, cause)
         tries = log.tries + 1
         if tries < HOOK_TRIES:
-            LOG.warning("closing %s %s failed, trying again", run.name, run.id, exc_info=cause)
+            LOG.warning("closing %s %s failed, trying again: %s", run.name, run.id, cause)
             return _park_for_retry(services, run, cause, 60.0)
         LOG.critical("closing %s %s is given up", run.name, run.id, exc_info=cause)
+        checkpoint = state_machine.finish_cleanup(run.checkpoint, now_ms(), state_machine.to_failure(cause, run.step))
         return _commit_transition(services, run, checkpoint, ())
 
 

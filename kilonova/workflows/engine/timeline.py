@@ -17,6 +17,8 @@ MAX_PERIODS: Final = 200
 POLLING: Final = "polling"
 """Used instead of an event name while the step polls another service."""
 
+CLEANUP: Final = "cleanup"
+"""Used instead of a step's name for the failure handler."""
 _MAX_WAITS: Final = 8
 _MAX_TEXT: Final = 300
 
@@ -38,7 +40,7 @@ class Period(msgspec.Struct, frozen=True, omit_defaults=True):
     """A timeline entry: one try of a step, or of its undo.
 
     result: "done", "failed", "retried" (it failed and is tried again), "interrupted" (its conductor stopped), or
-    "abandoned" (an undo was given up).
+    "abandoned" (an undo or the cleanup was given up).
     """
 
     step: str
@@ -59,5 +61,10 @@ def add_wait(activity: Activity, event: str, now: int) -> Activity:
 
 
 def shorten_failure(failure: Failure | None) -> Failure | None:
-    """Return the failure without its traceback, to keep the log small."""
-    return failure and Failure(failure.step, failure.code, failure.text[:_MAX_TEXT], failure.status)
+    """Return the failure without its traceback, and without the middle of a long text, whose cause comes last."""
+    if failure is None:
+        return None
+    text, half = failure.text, _MAX_TEXT // 2
+    if len(text) > _MAX_TEXT:
+        text = f"{text[:half]} ... {text[-half:]}"
+    return Failure(failure.step, failure.code, text, failure.status)

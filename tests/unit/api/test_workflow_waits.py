@@ -46,3 +46,10 @@ def test_a_batch_that_polls_waits_for_no_service(name, expected):
 def test_a_workflow_of_a_newer_release_is_listed():
     row = WaitingWorkflow("w", "new", "s", "parked", 3, '{"format": 99}', CHANGED, CHANGED, True)
     assert workflow_waits.describe(row)["waits_for"] == "unknown: a newer release runs it"
+
+
+def test_a_retried_failure_handler_is_named_and_keeps_the_cause_of_a_long_error():
+    failure = Failure("ports", "remote", f"{'x' * 400}: connection refused", 503)
+    log = state_machine.encode(state_machine.schedule_retry(Checkpoint(log=Log(end="undone")), failure, 1, 2).log)
+    found = workflow_waits.describe(WaitingWorkflow("w", "build", "s", "parked", -1, log, CHANGED, CHANGED, True))
+    assert (found["step"], found["error"].endswith("refused")) == ("cleanup", True)

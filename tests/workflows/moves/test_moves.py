@@ -7,14 +7,17 @@ from functools import partial
 
 import pytest
 
+from kilonova.api.scheduler.server_timeline import format_action
 from kilonova.bus.calls import ListGuests, RemoveGuests, list_guests, remove_guests
 from kilonova.compute.servers import lock_and_reset
+from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.migration_setup import ResizeUnconfirmed
 from kilonova.compute.servers.resize import NotResized
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states
 from kilonova.db import cell_schema
 from kilonova.db.queries import servers
+from kilonova.workflows import server_timeline
 from tests.workflows import move_requests
 from tests.workflows.cloud import Cloud
 from tests.workflows.fake_manila import share
@@ -271,3 +274,16 @@ def test_a_move_waits_for_an_agent_that_has_yet_to_register(cloud: Cloud, monkey
     assert get_live_servers(cloud)[server][1].vm_state == "resized"
     cloud.run()
     assert assert_stable(cloud)[server].vm_state == "active"
+
+
+def test_a_story_has_the_last_cleanup_and_blames_no_host_for_placement(cloud: Cloud, caplog) -> None:
+    server = after(cloud, booted(cloud)[0], move_requests.resize)
+    cloud.away.add("placement")
+    cloud.process.timers.after(200, cloud.away.clear)
+    move_requests.confirm(cloud, server.uuid)
+    cloud.run()
+    actions = {action.name: action for action in server_timeline.read(cloud.api, FoundServer(server, cloud.cell1))}
+    entries = format_action(actions["confirmResize"], server.uuid, internals=True)["entries"]
+    assert (entries[-1]["name"], entries[-1]["result"]) == ("cleanup", "done")
+    assert not any(entry["host"] for entry in entries)
+    assert not any(record.exc_info for record in caplog.records)
