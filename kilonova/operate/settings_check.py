@@ -64,10 +64,10 @@ def check_settings(conf: Any, placement: Any, services: Collection[str], driver:
     """Yield the errors and warnings that the services would have for their settings and files. Nothing is connected."""
     readers: tuple[tuple[Collection[str], Callable[[], object]], ...] = (
         (PROCESSES, lambda: log_config.check_levels(conf.default_log_levels or ())),
-        (PROCESSES, lambda: conf.log_config_append and log_config.check_file(conf.log_config_append)),
+        (PROCESSES, lambda: log_config.check_file(conf.log_config_append) if conf.log_config_append else None),
         (("api", "metadata", "consoleproxy", "placement", "embedded"), partial(_check_tls, conf)),
         (("consoleproxy",), lambda: consoleproxy.from_conf(conf)),
-        (("consoleproxy",), lambda: (tls := _check_tls(conf)) and consoleproxy.restrict_tls(tls, conf)),
+        (("consoleproxy",), lambda: consoleproxy.restrict_tls(tls, conf) if (tls := _check_tls(conf)) else None),
         (("api", "conductor"), lambda: compute.from_conf(conf)),
         (("api", "conductor"), lambda: PasswordCipher(conf.password_keys)),
         (("api", "conductor"), lambda: _check_notifications(conf)),
