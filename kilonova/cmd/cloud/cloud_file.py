@@ -6,7 +6,6 @@ It sends only GET requests, apart from the login.
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 from pathlib import Path
 
@@ -24,10 +23,7 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.operate import cloud_export
 
     # Other commands prefer the administrator of a local cloud. This one reads what the user's own code would see.
-    if arguments.state_dir is None and not arguments.os_cloud and os.environ.keys() & {"OS_AUTH_URL", "OS_CLOUD"}:
-        login = credentials.from_client_config(None)
-    else:
-        login = api_clients.select_login(arguments, credentials.DEMO)
+    login = api_clients.select_login(arguments, credentials.DEMO)
     text, warnings = cloud_export.export(login.session, arguments.region or login.region, login.interfaces[0])
     for warning in warnings:
         print(f"Warning: {warning}", file=sys.stderr)

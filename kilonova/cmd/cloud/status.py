@@ -7,9 +7,7 @@ With credentials, it is 0 without problems, 4 with problems, and 1 if the API gi
 from __future__ import annotations
 
 import argparse
-import json
 import math
-import os
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -48,7 +46,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.deployment or arguments.os_cloud or arguments.region or arguments.findings_timeout is not None:
         return _show_deployment(arguments)
     code = _show_state_dir(arguments)  # whatever the variables say, because scripts rely on that
-    if code and arguments.state_dir is None and (os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")):
+    if code and arguments.state_dir is None and api_clients.has_cloud_variables():
         print("For the cloud that the OS_* variables name, run: kilonova status --deployment", file=sys.stderr)
     return code
 
@@ -71,10 +69,7 @@ def _show_deployment(arguments: argparse.Namespace) -> int:
     else:
         status["findings"], status["findings_error"] = pending_findings.collect(client, timeout)
     status |= {"notes": deployment_status.list_notes(status), "problems": deployment_status.list_problems(status)}
-    if arguments.format == "json":
-        print(json.dumps(status, indent=2))
-    else:
-        deployment_status.print_tables(status)
+    table_output.show_document(status, arguments.format, deployment_status.print_tables)
     return _EXIT_PROBLEMS if status["problems"] else 0
 
 
@@ -96,7 +91,7 @@ def _show_state_dir(arguments: argparse.Namespace) -> int:
             "guests": qemu_guests.count_running(path),
             "forwards": _list_port_forwards(path) if cloud.state == "ready" else [],
         }
-    print(json.dumps(facts, indent=2) if arguments.format == "json" else _format_table(facts), flush=True)
+    table_output.show_document(facts, arguments.format, _print_facts)
     return _get_exit_code(cloud)
 
 
@@ -126,13 +121,13 @@ def _format_port_forward(address: str, port: int, server: str, name: str | None,
     return f"{address}:{host_port} leads to port {port} of server {name or server}"
 
 
-def _format_table(facts: dict[str, Any]) -> str:
+def _print_facts(facts: dict[str, Any]) -> None:
     rows = [
         (name.replace("_", " "), value) for name, value in facts.items() if value is not None and name not in _LISTS
     ]
     rows += [("floating IP", _format_port_forward(**forward)) for forward in facts.get("forwards", ())]
     rows += cloud_problems.to_rows(facts["problems"]) if "problems" in facts else []
-    return "\n".join(f"{name:<12} {to_printable(str(value))}" for name, value in rows)
+    print("\n".join(f"{name:<12} {to_printable(str(value))}" for name, value in rows), flush=True)
 
 
 def _get_exit_code(cloud: CloudProcess) -> int:

@@ -7,10 +7,9 @@ protected servers fit after the loss of the fullest hosts, and the exit code is 
 from __future__ import annotations
 
 import argparse
-import json
 from typing import Any, Final
 
-from kilonova.cmd.support import api_clients, batch_progress, server_names
+from kilonova.cmd.support import api_clients, batch_progress, server_names, table_output
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count
 
@@ -47,6 +46,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print how many more servers of the requested flavor fit into the cloud."""
+    from kilonova.cmd.support import render
+
     if arguments.survive is not None:
         return _check_survival(arguments)
     server = arguments.server and server_names.resolve(arguments, arguments.server)
@@ -54,12 +55,7 @@ def run(arguments: argparse.Namespace) -> int:
     capacity = api_clients.call(
         api_clients.create_scheduler_client(arguments), "POST", "/capacity", {"capacity": request}
     )["capacity"]
-    if arguments.format == "json":
-        print(json.dumps(capacity, indent=2))
-    else:
-        from kilonova.cmd.support import render
-
-        render.print_capacity(capacity)
+    table_output.show_document(capacity, arguments.format, render.print_capacity)
     return 0 if capacity["fits"] else 3
 
 
@@ -68,10 +64,7 @@ def _check_survival(arguments: argparse.Namespace) -> int:
         raise SurviveWithServer(option=given.replace("_", "-"))
     client = api_clients.create_scheduler_client(arguments)
     survival = api_clients.call(client, "GET", f"/survival?hosts={arguments.survive}")["survival"]
-    if arguments.format == "json":
-        print(json.dumps(survival, indent=2))
-    else:
-        _print_survival(survival)
+    table_output.show_document(survival, arguments.format, _print_survival)
     return 0 if survival["survives"] else 3
 
 

@@ -6,12 +6,11 @@ Users without permission to see full decisions get the summary that is meant for
 from __future__ import annotations
 
 import argparse
-import json
 import shlex
 from typing import Any
 from urllib.parse import urlencode
 
-from kilonova.cmd.support import api_clients, server_names
+from kilonova.cmd.support import api_clients, server_names, table_output
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.core.escaping import to_url_segment
@@ -43,22 +42,25 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Print the newest scheduling decision for the server or request."""
     from kilonova.clients.rest import RemoteNotFound
-    from kilonova.cmd.support import render
 
     reference = _resolve_reference(arguments)
     try:
         decision = _fetch_decision(arguments, f"/decisions/{to_url_segment(reference)}")
     except RemoteNotFound as error:
         raise DecisionNotFound(reference=arguments.reference) from error
-    if arguments.format == "json":
-        print(json.dumps(decision, indent=2))
-    elif "stages" in decision:
+    table_output.show_document(decision, arguments.format, lambda _: _print_decision(arguments, reference, decision))
+    return 0
+
+
+def _print_decision(arguments: argparse.Namespace, reference: str, decision: dict[str, Any]) -> None:
+    from kilonova.cmd.support import render
+
+    if "stages" in decision:
         render.print_decision(
             decision, stages=arguments.all, note=_describe_later_change(arguments, reference, decision)
         )
     else:
         render.print_paragraph(decision["answer"])
-    return 0
 
 
 def _resolve_reference(arguments: argparse.Namespace) -> str:

@@ -7,12 +7,11 @@ The comparison shows which requests found no host, and how full the hosts are.
 from __future__ import annotations
 
 import argparse
-import json
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import api_clients
+from kilonova.cmd.support import api_clients, table_output
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count
 
@@ -54,7 +53,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--ratio", metavar="cpu|ram|disk=NUMBER", action="append", default=[], help=text)
     add("--empty", action="store_true", help="replay on empty hosts, ignoring their recorded usage")
     add("--seed", type=int, default=0, metavar="N", help="seed for random choices (default %(default)s)")
-    add("-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)")
+    table_output.add_format_option(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -71,9 +70,15 @@ def run(arguments: argparse.Namespace) -> int:
         baseline, settings=_apply_overrides(base, arguments.changes), ratios=_parse_ratios(arguments.ratio)
     )
     before, after = scheduler_replay.replay(recorded, baseline), scheduler_replay.replay(recorded, variant)
-    _show(before, after, scheduler_replay.count_moved(before, after), arguments.format)
-    if arguments.format != "json" and not (arguments.changes or arguments.ratio):
-        print("Both runs had the same settings. Change the second with --set or --ratio.")
+    moved = scheduler_replay.count_moved(before, after)
+
+    def print_text(_document: object) -> None:
+        _print_comparison(before, after, moved)
+        if not (arguments.changes or arguments.ratio):
+            print("Both runs had the same settings. Change the second with --set or --ratio.")
+
+    document = {"before": _to_document(before), "after": _to_document(after), "moved": moved}
+    table_output.show_document(document, arguments.format, print_text)
     return 0
 
 
@@ -121,10 +126,7 @@ def _parse_ratios(specs: list[str]) -> dict[str, float]:
     return ratios
 
 
-def _show(before: ReplayResult, after: ReplayResult, moved: int, form: str) -> None:
-    if form == "json":
-        print(json.dumps({"before": _to_document(before), "after": _to_document(after), "moved": moved}, indent=2))
-        return
+def _print_comparison(before: ReplayResult, after: ReplayResult, moved: int) -> None:
     from kilonova.cmd.support import render
 
     if _to_document(before) == _to_document(after):

@@ -6,9 +6,9 @@ Exit code 3 if the scheduler would find no host.
 from __future__ import annotations
 
 import argparse
-import json
+from functools import partial
 
-from kilonova.cmd.support import api_clients, server_names
+from kilonova.cmd.support import api_clients, server_names, table_output
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -23,6 +23,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the scheduling decision of a dry run."""
+    from kilonova.cmd.support import render
+
     server = arguments.server and server_names.resolve(arguments, arguments.server)
     request = api_clients.build_request_body(arguments, server) | {"count": arguments.count}
     if arguments.host:
@@ -30,10 +32,5 @@ def run(arguments: argparse.Namespace) -> int:
     decision = api_clients.call(
         api_clients.create_scheduler_client(arguments), "POST", "/simulate", {"simulate": request}
     )["decision"]
-    if arguments.format == "json":
-        print(json.dumps(decision, indent=2))
-    else:
-        from kilonova.cmd.support import render
-
-        render.print_decision(decision, stages=arguments.all)
+    table_output.show_document(decision, arguments.format, partial(render.print_decision, stages=arguments.all))
     return 0 if decision["outcome"] == "placed" else 3

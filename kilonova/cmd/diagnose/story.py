@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import json
 import textwrap
 from collections.abc import Iterator
 from typing import Any, Final
 
-from kilonova.cmd.support import api_clients, server_names
+from kilonova.cmd.support import api_clients, server_names, table_output
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
 from kilonova.core.escaping import to_printable_document
@@ -47,7 +46,7 @@ def run(arguments: argparse.Namespace) -> int:
         ]
     except RemoteNotFound as error:
         raise ServerNotFound(server=arguments.server) from error
-    print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(format_timeline(timeline)))
+    table_output.show_document(timeline, arguments.format, lambda _: print("\n".join(format_timeline(timeline))))
     return 0
 
 

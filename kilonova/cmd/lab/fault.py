@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 from typing import Final
 
 from kilonova.cmd.support import api_clients, lab_api, table_output
@@ -53,26 +52,21 @@ def _add(arguments: argparse.Namespace) -> None:
     names = ("kind", *(row.name for row in KINDS[arguments.kind].parameters))
     parameters = {name: value for name in names if (value := getattr(arguments, name)) is not None}
     fault = lab_api.call(arguments, "POST", "/faults", {"fault": parameters})["fault"]
-    if arguments.format == "json":
-        print(json.dumps(fault, indent=2))
-        return
-    print(f"Fault {fault['id']}: {fault['description']}")
     if times := parameters.get("times"):
-        print("It happens once." if times == 1 else f"It happens the next {times} times.")
+        duration = "It happens once." if times == 1 else f"It happens the next {times} times."
     else:
         command = f"kilonova fault remove {fault['id']}{api_clients.format_cloud_options(arguments)}"
-        print(f"It lasts until you remove it with `{command}`.")
+        duration = f"It lasts until you remove it with `{command}`."
+    text = f"Fault {fault['id']}: {fault['description']}\n{duration}"
+    table_output.show_document(fault, arguments.format, lambda _: print(text))
 
 
 def _list(arguments: argparse.Namespace) -> None:
     faults = lab_api.call(arguments, "GET", "/faults")["faults"]
-    if arguments.format == "json":
-        print(json.dumps(faults, indent=2))
-    elif faults:
-        rows = [(fault["id"], fault["description"], fault["hits"], fault["remaining"]) for fault in faults]
-        table_output.show(("ID", "Fault", "Hits", "Left"), rows)
-    else:
-        print("No fault is set. `kilonova fault add --help` lists the kinds.")
+    columns = ("ID", "Fault", "Hits", "Left")
+    rows = [(fault["id"], fault["description"], fault["hits"], fault["remaining"]) for fault in faults]
+    empty = "No fault is set. `kilonova fault add --help` lists the kinds."
+    table_output.show_document(faults, arguments.format, lambda _: table_output.show(columns, rows, empty=empty))
 
 
 def _remove(arguments: argparse.Namespace) -> None:

@@ -43,14 +43,10 @@ def _restore(arguments: argparse.Namespace) -> None:
 
 def _list(arguments: argparse.Namespace) -> None:
     snapshots = lab_api.call(arguments, "GET", "/snapshots")["snapshots"]
-    if snapshots or arguments.format == "json":
-        rows = [(snapshot["name"], snapshot["created_at"], _get_size_mib(snapshot)) for snapshot in snapshots]
-        table_output.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
-    else:
-        print(
-            "There are no snapshots. `kilonova snapshot save "
-            f"NAME{api_clients.format_cloud_options(arguments)}` saves one."
-        )
+    rows = [(snapshot["name"], snapshot["created_at"], _get_size_mib(snapshot)) for snapshot in snapshots]
+    command = f"kilonova snapshot save NAME{api_clients.format_cloud_options(arguments)}"
+    empty = f"There are no snapshots. `{command}` saves one."
+    table_output.show(("Name", "Created At", "Size MiB"), rows, arguments.format, empty)
 
 
 def _delete(arguments: argparse.Namespace) -> None:

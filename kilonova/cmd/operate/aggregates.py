@@ -65,13 +65,9 @@ def _audit(arguments: argparse.Namespace) -> int:
         findings = aggregate_audit.audit(_read_cloud_state(cloud, conf))
     except KilonovaError as error:
         return _report_failure(error.text)
-    shown = [row for row in findings if row.kind not in arguments.ignore]
-    if shown or arguments.format == "json":
-        rows = [(row.kind, row.subject, row.text) for row in shown]
-        table_output.show(("Kind", "Subject", "Found"), rows, arguments.format)
-    else:
-        print("Nothing is wrong with the aggregates.")
-    return 1 if shown else 0
+    rows = [(row.kind, row.subject, row.text) for row in findings if row.kind not in arguments.ignore]
+    table_output.show(("Kind", "Subject", "Found"), rows, arguments.format, "Nothing is wrong with the aggregates.")
+    return 1 if rows else 0
 
 
 def _report_failure(text: str) -> int:

@@ -6,7 +6,6 @@ The exit code is that of `kilonova doctor`: 0, 1 for warnings, or 2 if a process
 from __future__ import annotations
 
 import argparse
-import json
 import logging
 from collections import Counter
 from pathlib import Path
@@ -18,7 +17,9 @@ from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
-    from kilonova.conf.review import Finding
+    from kilonova.conf.review import Finding, Review
+
+_QUIET = ("applied", "harmless", "ignored")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -39,25 +40,27 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _check(arguments: argparse.Namespace) -> int:
-    from kilonova.conf.config_files import format_key
     from kilonova.operate.settings_check import review_files
 
     logging.getLogger().addHandler(logging.NullHandler())  # warnings are printed as findings
     review = review_files(arguments.files, arguments.service or PROCESSES)
-    quiet = ("applied", "harmless", "ignored")
-    findings = [finding for finding in review.findings if not (arguments.quiet and finding.result in quiet)]
-    if arguments.format == "json":
-        print(json.dumps([_to_document(finding) for finding in findings], indent=2))
-    else:
-        for finding in sorted(findings, key=lambda finding: finding.result not in quiet):
-            text = finding.message
-            if finding.result in quiet:
-                text = f"{finding.location}: {format_key(finding.key)}{finding.text and f' ({finding.text})'}"
-            concerned = f" Concerns: {', '.join(finding.processes)}." if finding.processes else ""
-            print(to_printable(f"{finding.result:<12} {text}{concerned}"))
-        counts = Counter(finding.result for finding in review.findings)
-        print(", ".join(f"{result}: {count}" for result, count in sorted(counts.items())) or "The files set no option.")
+    findings = [finding for finding in review.findings if not (arguments.quiet and finding.result in _QUIET)]
+    document = [_to_document(finding) for finding in findings]
+    table_output.show_document(document, arguments.format, lambda _: _print_findings(findings, review))
     return 2 if review.errors else 1 if review.warnings else 0
+
+
+def _print_findings(findings: list[Finding], review: Review) -> None:
+    from kilonova.conf.config_files import format_key
+
+    for finding in sorted(findings, key=lambda finding: finding.result not in _QUIET):
+        text = finding.message
+        if finding.result in _QUIET:
+            text = f"{finding.location}: {format_key(finding.key)}{finding.text and f' ({finding.text})'}"
+        concerned = f" Concerns: {', '.join(finding.processes)}." if finding.processes else ""
+        print(to_printable(f"{finding.result:<12} {text}{concerned}"))
+    counts = Counter(finding.result for finding in review.findings)
+    print(", ".join(f"{result}: {count}" for result, count in sorted(counts.items())) or "The files set no option.")
 
 
 def _to_document(finding: Finding) -> dict[str, object]:

@@ -6,7 +6,6 @@ Exit codes are those of monitoring plug-ins: 0 for success, 1 for warnings, 2 fo
 from __future__ import annotations
 
 import argparse
-import json
 import logging
 import os
 import signal
@@ -40,7 +39,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         help="Placement's configuration file, to also check its database and user; repeatable",
         **file,
     )
-    add("-f", "--format", choices=("text", "json"), default="text", help="output format (default: text)")
+    table_output.add_format_option(parser, "text")
     add("--timeout", default=20.0, help="timeout of each check in seconds (default 20)", **seconds)
     add("--boot", action="store_true", help="also create and remove a server with a port and a volume")
     add(
@@ -104,16 +103,20 @@ def _check_and_print(arguments: argparse.Namespace) -> int:
         for number, handler in previous_handlers.items():
             signal.signal(number, handler)
         logging.disable(logging.NOTSET)
-    if arguments.format == "json":
-        checks = [asdict(finding) | {"result": finding.result.name.lower()} for finding in report.findings]
-        print(json.dumps({"result": report.result.name.lower(), "checks": checks}, indent=2))
-    else:
-        counts = Counter(finding.result for finding in report.findings)
-        print(f"Checks: {len(report.findings)}, warnings: {counts[Result.WARNING]}, failures: {counts[Result.FAILURE]}")
-        if report.table:
-            steps = next(iter(report.table.values()))
-            table_output.show(("host", *steps), ((host, *row.values()) for host, row in report.table.items()))
+    checks = [asdict(finding) | {"result": finding.result.name.lower()} for finding in report.findings]
+    document = {"result": report.result.name.lower(), "checks": checks}
+    table_output.show_document(document, arguments.format, lambda _: _print_summary(report))
     return int(report.result)
+
+
+def _print_summary(report: Report) -> None:
+    from kilonova.operate.placement.status import Result
+
+    counts = Counter(finding.result for finding in report.findings)
+    print(f"Checks: {len(report.findings)}, warnings: {counts[Result.WARNING]}, failures: {counts[Result.FAILURE]}")
+    if report.table:
+        steps = next(iter(report.table.values()))
+        table_output.show(("host", *steps), ((host, *row.values()) for host, row in report.table.items()))
 
 
 def _run_checks(report: Report, arguments: argparse.Namespace) -> None:

@@ -7,7 +7,6 @@ could be made.
 from __future__ import annotations
 
 import argparse
-import json
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -137,16 +136,17 @@ def _run_for_recovery(arguments: argparse.Namespace, call: Call, path: str) -> i
     except KeyboardInterrupt:
         print("\nAny recovery continues in the background.", file=sys.stderr)
         return 130
-    if arguments.format == "json":
-        print(json.dumps(recovery, indent=2))
-    else:
-        _show_table(
-            [event | {"user": event["user_id"]} for event in recovery["events"]], ("Time", "Status", "User", "Reason")
-        )
-        if recovery["servers"]:
-            print()
-            _show_table(recovery["servers"], ("Server", "Name", "Priority", "Status", "Destination", "Reason"))
+    table_output.show_document(recovery, arguments.format, _print_recovery)
     return int(recovery["needs_operator"])
+
+
+def _print_recovery(recovery: Document) -> None:
+    _show_table(
+        [event | {"user": event["user_id"]} for event in recovery["events"]], ("Time", "Status", "User", "Reason")
+    )
+    if recovery["servers"]:
+        print()
+        _show_table(recovery["servers"], ("Server", "Name", "Priority", "Status", "Destination", "Reason"))
 
 
 def _format_summary(recovery: Document) -> str:
@@ -160,17 +160,18 @@ def _show_table(rows: Sequence[Document], columns: tuple[str, ...], form: str = 
 
 
 def _show_overview(overview: Document, form: str) -> int:
-    if form == "json":
-        print(json.dumps(overview, indent=2))
-    else:
-        if overview["modes"]:
-            _show_table(overview["modes"], ("Scope", "Name", "Mode", "Shared storage"))
-        if overview["recoveries"]:
-            print()
-            _show_table(overview["recoveries"], ("Host", "Last heartbeat", "Status", "Current", "Reason"))
-        applied = [host["mode"] for host in overview["hosts"].values()]
-        paused = " All fencing is paused." if overview["paused"] else ""
-        print(f"Hosts in mode recover: {applied.count('recover')}. In mode report: {applied.count('report')}.{paused}")
-        for cell in overview["unreachable_cells"]:
-            print(to_printable(f"Cell {cell} is unreachable, so its recoveries are missing."))
+    table_output.show_document(overview, form, _print_overview)
     return int(bool(overview["unreachable_cells"]) or any(each["needs_operator"] for each in overview["recoveries"]))
+
+
+def _print_overview(overview: Document) -> None:
+    if overview["modes"]:
+        _show_table(overview["modes"], ("Scope", "Name", "Mode", "Shared storage"))
+    if overview["recoveries"]:
+        print()
+        _show_table(overview["recoveries"], ("Host", "Last heartbeat", "Status", "Current", "Reason"))
+    applied = [host["mode"] for host in overview["hosts"].values()]
+    paused = " All fencing is paused." if overview["paused"] else ""
+    print(f"Hosts in mode recover: {applied.count('recover')}. In mode report: {applied.count('report')}.{paused}")
+    for cell in overview["unreachable_cells"]:
+        print(to_printable(f"Cell {cell} is unreachable, so its recoveries are missing."))

@@ -6,7 +6,6 @@ Conductors do the work, so it continues if this command exits. The exit code is 
 from __future__ import annotations
 
 import argparse
-import json
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -81,7 +80,7 @@ def run(arguments: argparse.Namespace) -> int:
             file=sys.stderr,
         )
         return 130
-    _show(batch, arguments.format)
+    table_output.show_document(batch, arguments.format, _print_batch)
     return int(arguments.do not in ("pause", "cancel") and batch_progress.is_incomplete(batch))
 
 
@@ -119,10 +118,7 @@ def _show_plan(members: list[Document], form: str) -> int:
     return int(any(member["status"] == "stays" for member in members))
 
 
-def _show(batch: Document, form: str) -> None:
-    if form == "json":
-        print(json.dumps(batch, indent=2))
-        return
+def _print_batch(batch: Document) -> None:
     if batch["servers"]:
         batch_progress.show_members(batch["servers"], ("Server", "Name", "Status", "Way", "Destination", "Reason"))
     print(batch_progress.format_summary(_format_title(batch), batch))

@@ -138,8 +138,7 @@ class AuditReport:
 
     def show(self, form: str) -> int:
         """Print the findings and return the exit code."""
-        if self.rows or form == "json":
-            table_output.show(COLUMNS, self.rows, form)
+        table_output.show(COLUMNS, self.rows, form, empty="")
         for note in self.notes:
             config_options.print_notice(note)
         if self.failure:

@@ -6,13 +6,12 @@ Conductors do the work, so it continues if this command exits. The exit code is 
 from __future__ import annotations
 
 import argparse
-import json
 import sys
 from functools import partial
 from typing import Final
 from urllib.parse import urlencode
 
-from kilonova.cmd.support import api_clients, batch_progress
+from kilonova.cmd.support import api_clients, batch_progress, table_output
 from kilonova.cmd.support.batch_progress import Document
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count
@@ -65,9 +64,8 @@ def run(arguments: argparse.Namespace) -> int:
     call = partial(api_clients.call_plainly, api_clients.create_scheduler_client(arguments))
     given = {name: value for name in (*_FIELDS, "parallel") if (value := getattr(arguments, name)) is not None}
     if arguments.plan:
-        _show_plan(
-            call("GET", f"/rebalance-plan?{urlencode({'goal': arguments.do, **given})}")["plan"], arguments.format
-        )
+        plan = call("GET", f"/rebalance-plan?{urlencode({'goal': arguments.do, **given})}")["plan"]
+        table_output.show_document(plan, arguments.format, _print_plan)
         return 0
     if arguments.do == "status":
         latest = call("GET", "/rebalance")["rebalance"]
@@ -82,7 +80,7 @@ def run(arguments: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         print("\nThe rebalancing continues in the background. To stop it: kilonova rebalance --cancel", file=sys.stderr)
         return 130
-    _show(latest, arguments.format)
+    table_output.show_document(latest, arguments.format, _print_rebalancing)
     return int(arguments.do not in ("pause", "cancel") and batch_progress.is_incomplete(latest))
 
 
@@ -99,10 +97,7 @@ def _check_options(arguments: argparse.Namespace) -> None:
             raise OptionsConflict(option=name.replace("_", "-"), other=other)
 
 
-def _show_plan(plan: Document, form: str) -> None:
-    if form == "json":
-        print(json.dumps(plan, indent=2))
-        return
+def _print_plan(plan: Document) -> None:
     if plan["servers"]:
         batch_progress.show_members(plan["servers"], ("Server", "Name", "Way", "Source", "Destination", "Reason"))
     moves = sum(member["status"] == "waiting" for member in plan["servers"])
@@ -122,10 +117,7 @@ def _show_plan(plan: Document, form: str) -> None:
         print(f"Cell {cell} cannot be read, and is left out.")
 
 
-def _show(latest: Document, form: str) -> None:
-    if form == "json":
-        print(json.dumps(latest, indent=2))
-        return
+def _print_rebalancing(latest: Document) -> None:
     if latest["servers"]:
         columns = ("Server", "Name", "Status", "Way", "Source", "Destination", "Reason")
         batch_progress.show_members(latest["servers"], columns)

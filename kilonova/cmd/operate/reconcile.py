@@ -7,7 +7,6 @@ An inconsistency is repaired only after it has lasted for a minute; newer ones a
 from __future__ import annotations
 
 import argparse
-import json
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -65,11 +64,8 @@ def run(arguments: argparse.Namespace) -> int:
         return 0
     choices = {name: value for name in ("apply", "apply_all", "no_limit") if (value := getattr(arguments, name))}
     result = _reconcile(client, arguments.name, dry_run=arguments.dry_run, **choices)
-    if arguments.format == "json":
-        print(json.dumps(result, indent=2))
-    else:
-        lines = _format_result(to_printable_document(result), dry_run=arguments.dry_run, apply_all=arguments.apply_all)
-        print(*lines, sep="\n")
+    lines = _format_result(to_printable_document(result), dry_run=arguments.dry_run, apply_all=arguments.apply_all)
+    table_output.show_document(result, arguments.format, lambda _: print(*lines, sep="\n"))
     unapplied = result["left"] if arguments.apply else arguments.apply_all and any(map(_is_too_new, result["left"]))
     return 1 if unapplied and not arguments.dry_run else 0
 

@@ -236,17 +236,25 @@ def _build_scheduler_lookup(tokens: Any, region: str | None, interfaces: tuple[s
     return find
 
 
-def select_login(arguments: argparse.Namespace, default: str = credentials.ADMIN) -> Login:
+def has_cloud_variables() -> bool:
+    """Return whether the OS_* variables name a cloud."""
+    return bool(os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL"))
+
+
+def select_login(
+    arguments: argparse.Namespace, default: str = credentials.ADMIN, *, allow_stopped: bool = False
+) -> Login:
     """Return the credentials that the command line and the environment select.
 
-    default: the entry to use in a state directory. Raises the errors of `credentials`.
+    default: the entry to use in a state directory. Only the administrator's replaces the user of `kilonova env`.
+    allow_stopped: the cloud of a state directory need not run. Raises the errors of `credentials`.
     """
-    in_variables = os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")
-    elsewhere = arguments.os_cloud or (in_variables and not credentials.is_selected_by_env(os.environ))
-    if arguments.state_dir is None and elsewhere:
+    becomes_admin = default == credentials.ADMIN and credentials.is_selected_by_env(os.environ)
+    if arguments.state_dir is None and (arguments.os_cloud or (has_cloud_variables() and not becomes_admin)):
         return credentials.from_client_config(arguments.os_cloud)
-    file = state_dir.get_path(arguments) / "clouds.yaml"
-    if arguments.state_dir is None and not file.exists():
+    path = state_dir.get_path(arguments)
+    if arguments.state_dir is None and not (path / "clouds.yaml").exists():
         raise credentials.CredentialsMissing
-    state_dir.require_running(file.parent)
-    return credentials.from_state_dir(file.parent, arguments.os_cloud or default)
+    if not allow_stopped:
+        state_dir.require_running(path)
+    return credentials.from_state_dir(path, arguments.os_cloud or default)

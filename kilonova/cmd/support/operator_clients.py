@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import logging
-import os
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -16,8 +15,7 @@ from kilonova.clients.auth import ServiceTokens, build_endpoint_lookup, is_crede
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
 from kilonova.clients.servers import HttpServers
-from kilonova.cmd.support import credentials, state_dir
-from kilonova.cmd.support.credentials import Login
+from kilonova.cmd.support import api_clients, credentials
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
 _INTERFACES: Final = ("internal", "public")
@@ -40,7 +38,8 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
     """
     for name in ("keystoneauth", "urllib3"):
         logging.getLogger(name).setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = _find_login(arguments)
+    names_cloud = arguments.state_dir or arguments.os_cloud or api_clients.has_cloud_variables()
+    login = api_clients.select_login(arguments, allow_stopped=True) if names_cloud else None
     transport: Transport
     if login is not None:
         tokens, transport = ServiceTokens(login.session.auth, login.session), credentials.create_transport(login)
@@ -73,11 +72,3 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
 def _get_configured_region(conf: Any) -> str | None:
     """Return the region in which Compute looks for Placement. Placement's own configuration has no such option."""
     return conf.placement.region_name if "region_name" in conf.placement else None
-
-
-def _find_login(arguments: argparse.Namespace) -> Login | None:
-    if arguments.state_dir is not None or (not arguments.os_cloud and credentials.is_selected_by_env(os.environ)):
-        return credentials.from_state_dir(state_dir.get_path(arguments), arguments.os_cloud)
-    if arguments.os_cloud or os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL"):
-        return credentials.from_client_config(arguments.os_cloud)
-    return None

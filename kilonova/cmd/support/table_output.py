@@ -7,25 +7,39 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from kilonova.core.escaping import to_printable
 
 
-def add_format_option(parser: argparse.ArgumentParser) -> None:
-    """Add the option --format."""
-    parser.add_argument(
-        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
-    )
+def add_format_option(parser: argparse.ArgumentParser, default: str = "table") -> None:
+    """Add the option --format. default: the name of the format for people."""
+    text = f"output format (default: {default})"
+    parser.add_argument("-f", "--format", choices=(default, "json"), default=default, help=text)
 
 
-def show(columns: Sequence[str], rows: Iterable[Sequence[Any]], form: str = "table") -> None:
-    """Print rows as a table or as JSON objects, whose keys are the column names in lower case."""
-    rows = list(rows)
+def show_document(document: Any, form: str, print_text: Callable[[Any], object]) -> None:
+    """Print a document as JSON, or for people by calling `print_text` with it."""
     if form == "json":
-        keys = [column.lower().replace(" ", "_") for column in columns]
-        print(json.dumps([dict(zip(keys, row, strict=True)) for row in rows], indent=2))
+        print(json.dumps(document, indent=2))
+    else:
+        print_text(document)
+
+
+def show(columns: Sequence[str], rows: Iterable[Sequence[Any]], form: str = "table", empty: str | None = None) -> None:
+    """Print rows as a table or as JSON objects, whose keys are the column names in lower case.
+
+    empty: the text that replaces a table without rows.
+    """
+    table, keys = list(rows), [column.lower().replace(" ", "_") for column in columns]
+    document = [dict(zip(keys, row, strict=True)) for row in table]
+    show_document(document, form, lambda _: _print_table(columns, table, empty))
+
+
+def _print_table(columns: Sequence[str], rows: list[Sequence[Any]], empty: str | None) -> None:
+    if not rows and empty is not None:
+        print(empty, end="\n" if empty else "")
         return
     texts = [["" if value is None else to_printable(str(value)) for value in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(columns, *texts, strict=True)]

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
+from kilonova.cmd.support import table_output
 from kilonova.core.escaping import to_printable
 from kilonova.core.humanize import format_count
 
@@ -17,24 +17,25 @@ if TYPE_CHECKING:
 def print_report(report: Report, form: str, conclusion: str) -> None:
     """Print what is copied and left out, the warnings, the obstacles, and a last sentence. form: table or json."""
     left_out = [(table, reason, count) for (table, reason), count in sorted(report.left_out.items()) if count]
-    if form == "json":
-        document = {
-            "copied": report.copied,
-            "written": report.written,
-            "left_out": [{"table": table, "rows": count, "reason": reason} for table, reason, count in left_out],
-            "warnings": report.warnings,
-            "obstacles": [asdict(obstacle) for obstacle in report.obstacles],
-            "conclusion": conclusion,
-        }
-        print(json.dumps(document, indent=2))
-        return
-    _print_section("Contents", (f"{kind}: {count}" for kind, count in sorted(report.copied.items())))
-    _print_section(
-        "Not copied", (f"{format_count(count, 'row')} of {table}: {reason}" for table, reason, count in left_out)
-    )
-    _print_section("Warnings", report.warnings)
-    _print_section("Obstacles", map(_format_obstacle, report.obstacles))
-    print(conclusion)
+    document = {
+        "copied": report.copied,
+        "written": report.written,
+        "left_out": [{"table": table, "rows": count, "reason": reason} for table, reason, count in left_out],
+        "warnings": report.warnings,
+        "obstacles": [asdict(obstacle) for obstacle in report.obstacles],
+        "conclusion": conclusion,
+    }
+
+    def print_text(_document: object) -> None:
+        _print_section("Contents", (f"{kind}: {count}" for kind, count in sorted(report.copied.items())))
+        _print_section(
+            "Not copied", (f"{format_count(count, 'row')} of {table}: {reason}" for table, reason, count in left_out)
+        )
+        _print_section("Warnings", report.warnings)
+        _print_section("Obstacles", map(_format_obstacle, report.obstacles))
+        print(conclusion)
+
+    table_output.show_document(document, form, print_text)
 
 
 def _format_obstacle(obstacle: Obstacle) -> str:

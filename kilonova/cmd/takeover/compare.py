@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import table_output
@@ -60,20 +59,19 @@ def _create_reader(urls: list[str], ours: Any, conf: Any) -> ApiReader:
 def _print_result(result: Result, form: str) -> None:
     explained = [(field, count, reason) for (field, reason), count in sorted(result.explained.items()) if count]
     unexplained = [(row.subject, row.field, row.show(row.nova), row.show(row.kilonova)) for row in result.unexplained]
-    if form == "json":
-        document = {
-            "compared": result.compared,
-            "explained": [dict(zip(("field", "count", "reason"), row, strict=True)) for row in explained],
-            "unexplained": [
-                dict(zip(("subject", "field", "nova", "kilonova"), row, strict=True)) for row in unexplained
-            ],
-        }
-        print(json.dumps(document, indent=2))
-        return
-    print(f"Compared: {', '.join(format_count(count, kind) for kind, count in sorted(result.compared.items()))}.")
-    if explained:
-        table_output.show(("Field", "Differences", "Explanation"), explained)
-    if unexplained:
-        table_output.show(("Subject", "Field", "Nova", "Kilonova"), unexplained[:_MAX_SHOWN])
-    more = f" The first {_MAX_SHOWN} are shown; -f json has all." if unexplained[_MAX_SHOWN:] else ""
-    print(f"Unexplained differences: {len(unexplained)}.{more}")
+    document = {
+        "compared": result.compared,
+        "explained": [dict(zip(("field", "count", "reason"), row, strict=True)) for row in explained],
+        "unexplained": [dict(zip(("subject", "field", "nova", "kilonova"), row, strict=True)) for row in unexplained],
+    }
+
+    def print_text(_document: object) -> None:
+        print(f"Compared: {', '.join(format_count(count, kind) for kind, count in sorted(result.compared.items()))}.")
+        if explained:
+            table_output.show(("Field", "Differences", "Explanation"), explained)
+        if unexplained:
+            table_output.show(("Subject", "Field", "Nova", "Kilonova"), unexplained[:_MAX_SHOWN])
+        more = f" The first {_MAX_SHOWN} are shown; -f json has all." if unexplained[_MAX_SHOWN:] else ""
+        print(f"Unexplained differences: {len(unexplained)}.{more}")
+
+    table_output.show_document(document, form, print_text)
