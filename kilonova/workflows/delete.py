@@ -103,7 +103,10 @@ def _build_destroy_request(api: ApiContext, run: DeleteRun, ticket: CommandId) -
 
 
 _destroy_guest = agent_commands.while_agent_up(
-    command(guest_destroy, build=_build_destroy_request, host=_get_host), _get_host, agent_commands.leave_guest
+    command(guest_destroy, build=_build_destroy_request, host=_get_host),
+    _get_host,
+    agent_commands.leave_guest,
+    wait_if_unserved=False,
 )
 
 

@@ -33,12 +33,16 @@ HostGetter = Callable[[AnyRun], str | None]
 
 
 def while_agent_up(
-    act: StepFunction[Any, Any], host: HostGetter, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
+    act: StepFunction[Any, Any],
+    host: HostGetter,
+    on_agent_down: Callable[[AnyRun, str], Outcome[Any]],
+    *,
+    wait_if_unserved: bool = True,
 ) -> StepFunction[Any, Any]:
     """Wrap a workflow step that commands a host's agent, so that it stops waiting if the agent stays down.
 
     act: the step function. host(run): returns the host. on_agent_down(run, host): provides the step's outcome in that
-    case.
+    case. wait_if_unserved: also wait for a host that no agent serves. Creating and deleting a server need not.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
@@ -49,7 +53,7 @@ def while_agent_up(
         if agent is not None and agent.up:
             restart_downtime(run, target_host)  # so that the next outage gets the full timeout
             return _shorten_wait(act(api, run))
-        if _get_downtime(run, target_host) >= AGENT_DOWN_S:
+        if (agent is None and not wait_if_unserved) or _get_downtime(run, target_host) >= AGENT_DOWN_S:
             return on_agent_down(run, target_host)
         return Parked((), RETRY_INTERVAL_S) if agent is None else _shorten_wait(act(api, run))
 
