@@ -38,11 +38,13 @@ _SHARED: Final = (Rule("context_is_admin", "role:admin"),)
 
 def build_rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
     """Return the default policy rules of the given operations, plus `context_is_admin`."""
+    operations: dict[str, list[str]] = {}
+    for op in ops:
+        for name in filter(None, (op.policy, *op.also)):
+            operations.setdefault(name, []).append(f"{op.method} {op.path}")
     return _SHARED + tuple(
-        Rule(name, _READER if name in READER_RULES else _ADMIN, ("project",), (f"{op.method} {op.path}",))
-        for op in ops
-        for name in (op.policy, *op.also)
-        if name
+        Rule(name, _READER if name in READER_RULES else _ADMIN, ("project",), tuple(paths))
+        for name, paths in operations.items()
     )
 
 
