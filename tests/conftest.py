@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 from oslo_context import context as oslo
 from xdist.scheduler import LoadScopeScheduling
 
@@ -21,9 +22,11 @@ from tests.support.seeds import RANDOM
 pytest_plugins = [
     "pytester",
     "tests.provoked",
+    "tests.support.tiers",
+    "tests.support.stepping",
+    "tests.support.first_tier",
     "tests.support.background_errors",
     "tests.support.statement_cache",
-    "tests.support.tiers",
 ]
 
 settings.register_profile(
@@ -31,6 +34,8 @@ settings.register_profile(
 )
 settings.register_profile("random", settings.get_profile("fixed"), derandomize=False, print_blob=True)
 settings.load_profile("random" if RANDOM else "fixed")
+if not RANDOM:  # Hypothesis takes examples from the modules that are loaded, which depend on the tests before
+    providers.is_local_module_file = lambda _path: False
 
 exchanges.record()
 os.environ.pop("KILONOVA_STATE_DIR", None)  # after `kilonova env`, tests would stop or erase the developer's cloud

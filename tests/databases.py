@@ -12,6 +12,7 @@ from typing import Final
 import pytest
 import sqlalchemy as sa
 
+from kilonova.all_in_one import database_templates
 from kilonova.db import api_schema, cell_schema
 from kilonova.embedded.database_access import open_tables
 from kilonova.embedded.identity import tables as identity
@@ -154,3 +155,9 @@ def _empty(database: Database, metadata: sa.MetaData) -> None:
 
 
 _FIXED: Final = {placement.change_heads.name}  # made with the tables, and never again
+
+
+def create_sqlite(path: Path, schema: str) -> Database:
+    """Open an SQLite file, which is first copied from the template of a schema if it is missing."""
+    database_templates.create_missing(path, schema, durable=False)
+    return Database(f"sqlite:///{path}")

@@ -32,7 +32,8 @@ from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId, guest_power, guest_reboot
 from kilonova.bus.interface import Bus, NoConsumer
 from kilonova.core import context, phases, tracing
-from kilonova.core.concurrency.pool import Pool
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
 from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, NotInDriver
@@ -90,13 +91,14 @@ class Dispatcher:
         self._queues: dict[str, _ServerQueue] = {}
         self._removals: dict[tuple[str, str], _Job] = {}  # by server and host: the last one that overtook a command
         self._overtaken_power = OvertakenPowerCommands(driver)
-        self._pools: dict[str, Pool] = {}
+        self._pools: dict[str, Executor] = {}
         if not driver.quick:
+            pool = runtime.get().create_pool
             self._pools = {
-                "build": Pool("agent-build", max_concurrent_builds or _UNBOUNDED_BUILDS, service="agent"),
-                "upload": Pool("agent-upload", max_concurrent_snapshots or _UNBOUNDED_BUILDS, service="agent"),
-                "other": Pool("agent-command", _OTHER_THREADS, service="agent"),
-                "urgent": Pool("agent-urgent", _URGENT_THREADS, service="agent"),
+                "build": pool("agent-build", max_concurrent_builds or _UNBOUNDED_BUILDS, service="agent"),
+                "upload": pool("agent-upload", max_concurrent_snapshots or _UNBOUNDED_BUILDS, service="agent"),
+                "other": pool("agent-command", _OTHER_THREADS, service="agent"),
+                "urgent": pool("agent-urgent", _URGENT_THREADS, service="agent"),
             }
         self._stopping = False
         self._on_deferred, self._deferred = put_off, deque[Callable[[], None]]()

@@ -12,6 +12,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import Any, Final, Protocol
 
@@ -22,7 +23,7 @@ from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.provider_config import EVERY_HOST
 from kilonova.agent.settings import AgentSettings
 from kilonova.core import clock, context, json, seeded_random
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import run_token, runtime
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.virt.driver import Driver, Inventory, Pinning, need
 from kilonova.virt.host import HostState
@@ -81,7 +82,9 @@ class ResourceTracker:
         self._lock = threading.Lock()
         self._queue: deque[str] = deque()
         self._queued: set[str] = set()
-        self._threads: set[threading.Thread] = set()
+        self._runtime = runtime.get()
+        self._workers: dict[int, runtime.Loop] = {}
+        self._failures = [0] * _WORKERS  # consecutive ones, by worker
         self._waiting = frozenset[str]()
         self._stopping = threading.Event()
         self.first_done = threading.Event()
@@ -122,8 +125,11 @@ class ResourceTracker:
                     self._queue.append(host)
                     self._queued.add(host)
             worker_count = min(1 if run_token.is_enabled() or seeded_random.is_seeded() else _WORKERS, len(self._queue))
-            while not self._stopping.is_set() and len(self._threads) < worker_count:
-                self._threads.add(threads.start("agent-tracker", self._work))
+            for number in range(worker_count):
+                if number not in self._workers and not self._stopping.is_set():
+                    worker = self._runtime.create_loop("agent-tracker", partial(self._work, number))
+                    worker.start()
+                    self._workers[number] = worker
 
     def compare(self, hosts: Sequence[str]) -> None:
         """Check that Placement still has the hosts' providers, and recreate missing ones.
@@ -160,9 +166,10 @@ class ResourceTracker:
         """Stop the worker threads after their current requests."""
         self._stopping.set()
         with self._lock:
-            threads = list(self._threads)
-        for thread in threads:
-            thread.join(timeout=10)
+            workers = list(self._workers.values())
+        for worker in workers:
+            worker.wake()
+            worker.join(10)
 
     def _get_host_state(self, host: str) -> HostState:
         state = self._inventory.state(host)
@@ -214,31 +221,31 @@ class ResourceTracker:
 
     # -- the background
 
-    def _work(self) -> None:
+    def _work(self, worker: int) -> float | None:
+        """Sync the queued hosts. Returns the seconds until a retry if Placement cannot be used."""
         context.service_context()
-        failures = 0
         while not self._stopping.is_set():
             if self._create_together():
                 continue
-            host = self._take()
+            host = self._take(worker)
             if host is None:
-                return
+                break
             try:
                 with run_token.hold():
                     self._sync(host)
-                failures = 0
+                self._failures[worker] = 0
             except (Conflict, Invalid) as error:  # affects only this host
                 LOG.error("The provider of %s could not be brought up to date: %s", host, error.text)
             except KilonovaError as error:  # unreachable or unauthorized: affects all hosts
-                if failures == 0:
+                if not self._failures[worker]:
                     LOG.warning("Placement cannot be used, trying again: %s", error.text)
                 self._finish(host, again=True)
-                self._stopping.wait(_BACKOFF[min(failures, len(_BACKOFF) - 1)])
-                failures += 1
-                continue
+                self._failures[worker] += 1
+                return _BACKOFF[min(self._failures[worker], len(_BACKOFF)) - 1]
             except Exception:
                 LOG.exception("The provider of %s could not be brought up to date", host)
             self._finish(host)
+        return None
 
     def _create_together(self) -> bool:
         """Create the providers of the next hosts with one request, if all are new. Returns whether it did.
@@ -279,10 +286,10 @@ class ResourceTracker:
         self._fingerprints |= fingerprints
         return True
 
-    def _take(self) -> str | None:
+    def _take(self, worker: int) -> str | None:
         with self._lock:
             if not self._queue:
-                self._threads.discard(threading.current_thread())
+                del self._workers[worker]
                 return None
             return self._queue.popleft()
 

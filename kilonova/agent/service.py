@@ -35,7 +35,6 @@ from kilonova.agent.heartbeat import RETRY_DELAYS, Heartbeat, HeartbeatHooks
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.key_checks import KeyChecks
 from kilonova.agent.live_migration import LiveMigrations
-from kilonova.agent.periodic import PeriodicTasks, Task
 from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.power_state_sync import PowerStateReporter
 from kilonova.agent.reports import Reporter, ReportResult
@@ -63,9 +62,12 @@ from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import steer_migration
 from kilonova.bus.port_devices import choose_port_devices
 from kilonova.core import clock, readiness, seeded_random
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.core.metrics import Sample
+from kilonova.sql.transient_errors import log_failure
 from kilonova.virt.driver import (
     Driver,
     GuestDiagnostics,
@@ -142,7 +144,7 @@ class Agent:
             on_superseded=self._stop_accepting,
         )
         self._heartbeat = Heartbeat(agent_id, self.epoch, bus, self._evacuated, hooks)
-        self._periodic = PeriodicTasks(self._build_tasks())
+        self._periodic = PeriodicTasks(self._build_tasks(), log_failure)
         self._registered = threading.Event()
         self._all_queued = False  # for the tracker
         self._must_register, self._failures = True, 0
@@ -188,8 +190,8 @@ class Agent:
 
         Returns False on a timeout.
         """
-        begun = clock.monotonic()
-        return self._registered.wait(timeout) and self._tracker.first_done.wait(timeout - (clock.monotonic() - begun))
+        deadline, wait = clock.monotonic() + timeout, runtime.get().wait
+        return wait(self._registered, timeout) and wait(self._tracker.first_done, deadline - clock.monotonic())
 
     @property
     def settled(self) -> bool:
@@ -351,20 +353,21 @@ class Agent:
     def _build_tasks(self) -> tuple[Task, ...]:
         resources = self._settings.update_resources_interval
         interval, commands = self._settings.report_interval, "agent-commands"
+        task = partial(Task, adaptive=True, thread="agent-timetable")
         tasks = [
-            Task("health", min(interval, _PROBE_INTERVAL), self._health.probe, thread="agent-health"),
-            Task("beat", interval, self._heartbeat.send, at_start=True, thread="agent-heartbeat"),
-            Task("log", _ON_DEMAND, self._heartbeat.write_log, thread=commands),
-            Task("evacuated", _ON_DEMAND, self._evacuated.force_off, thread=commands),
-            Task("report", _ON_DEMAND, self._report),
-            Task("refresh", _ON_DEMAND, self._send_refresh),
-            Task("resume", _ON_DEMAND, self._dispatcher.resume, thread=commands),
-            Task("changes", _ON_DEMAND, self._changes.send, thread=commands),
-            Task("prune", _PRUNE_INTERVAL, self._prune),
+            task("health", min(interval, _PROBE_INTERVAL), self._health.probe, thread="agent-health"),
+            task("beat", interval, self._heartbeat.send, first=0, thread="agent-heartbeat"),
+            task("log", _ON_DEMAND, self._heartbeat.write_log, thread=commands),
+            task("evacuated", _ON_DEMAND, self._evacuated.force_off, thread=commands),
+            task("report", _ON_DEMAND, self._report),
+            task("refresh", _ON_DEMAND, self._send_refresh),
+            task("resume", _ON_DEMAND, self._dispatcher.resume, thread=commands),
+            task("changes", _ON_DEMAND, self._changes.send, thread=commands),
+            task("prune", _PRUNE_INTERVAL, self._prune),
         ]
         if resources >= 0 and self._settings.periodic_enable:
-            tasks.append(Task("resources", resources or _RESOURCES_INTERVAL, self._update_resources))
-            tasks.append(Task("compare", _COMPARE_INTERVAL, self._compare))
+            tasks.append(task("resources", resources or _RESOURCES_INTERVAL, self._update_resources))
+            tasks.append(task("compare", _COMPARE_INTERVAL, self._compare))
         return tuple(tasks)
 
     def _report(self) -> float | None:
@@ -400,7 +403,7 @@ class Agent:
         self._apply_results(self._reporter.report(first))
         if not self._tracker.first_done.is_set():
             self._tracker.start(self._hosts)
-            self._tracker.first_done.wait(_FIRST_WAIT)
+            runtime.get().wait(self._tracker.first_done, _FIRST_WAIT)
         self._apply_results(self._reporter.report(others))
         self._apply_results(self._reporter.report_changed())  # the tracker may have adopted cards
         if not self._registered.is_set():

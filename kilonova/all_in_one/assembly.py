@@ -7,6 +7,7 @@ production clients, but without a socket.
 from __future__ import annotations
 
 import logging
+import threading
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -22,29 +23,19 @@ from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import calls, notifications
 from kilonova.bus.in_process import LocalBus
-from kilonova.bus.interface import Handler
 from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import Cells
 from kilonova.compute import crash_safe_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha.protection import is_resumed
 from kilonova.compute.initial_data import bootstrap_cells, bootstrap_flavors
-from kilonova.compute.notifications.server_changes import watch_servers
-from kilonova.compute.servers.password_encryption import PasswordCipher
-from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
-from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
-from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.service import Conductor
-from kilonova.conductor.usage_audit import UsageAuditor
-from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOneSettings
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
-from kilonova.core import clock, liveness
-from kilonova.core.concurrency.pool import Pool, SharedExecutor
+from kilonova.core import clock
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.metrics import Meters
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import takeover
@@ -54,31 +45,25 @@ from kilonova.http.noauth import NOAUTH
 from kilonova.http.policy import Policy
 from kilonova.http.transport import RoutedTransport, WsgiTransport
 from kilonova.lab.reset_and_snapshot_protocols import CloudControls
-from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.db_sync import prepare as prepare_placement
-from kilonova.scheduler.metrics import measure_decisions
-from kilonova.scheduler.plugin_data_loading import ExternalServices
-from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql import connectivity, denormalized_table_checks
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.wiring.api_context import create_api_context
+from kilonova.wiring.conductor_assembly import ConductorCore, create_conductor, create_host_monitor
 from kilonova.wiring.consoleproxy import create_console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
-from kilonova.wiring.host_monitor import create_host_monitor
 from kilonova.wiring.metrics import create_meters
-from kilonova.wiring.process_components import Clients, Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
+from kilonova.wiring.process_components import Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
 from kilonova.wiring.scheduler_assembly import create_scheduler
 from kilonova.wiring.webui import add_web_ui
-from kilonova.workflows.action_notifications import ActionNotifications
-from kilonova.workflows.action_recorder import ServerRecorder
-from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
 
 if TYPE_CHECKING:
@@ -127,23 +112,20 @@ def assemble(
     process_meters = create_meters(conf)
     embedded = EmbeddedServices(_build_embedded_settings(settings, dbs, process_meters), conf, route, policy)
     clients = embedded.create_clients()
-    cipher = PasswordCipher((*conf.password_keys, settings.secrets.password_key))
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
-    in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
+    in_order = None if settings.seed is None else runtime.get().create_pool("in-order", 1, service="conductor")
     bus = LocalBus(in_order) if in_order else LocalBus(inline=(calls.wake_workflow, calls.command_report))
-    api, cell1, directory = _create_api_context(conf, settings, dbs, clients, cipher, bus)
+    cells, cell1 = _prepare_cells(settings, dbs)
+    options = replace(compute_settings.from_conf(conf), only_compute_service=True)
+    keys = (*conf.password_keys, settings.secrets.password_key)
+    api, directory = create_api_context(options, cells, bus, clients, notifications.from_conf(conf), keys)
     if not settings.twin and (settings.cloud_file is None or settings.cloud_file.declared.defaults):
         bootstrap_flavors(api.cells.api)
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
     apps["placement"] = _create_placement_app(dbs, embedded, auth_uri, shared.placement_policy)
-    apps["compute"] = compute_app(
-        api,
-        policy,
-        auth_uri=auth_uri,
-        behind=embedded.build_middleware("compute"),
-        link_prefix=conf.api.compute_link_prefix,
-    )
+    behind, links = embedded.build_middleware("compute"), conf.api.compute_link_prefix
+    apps["compute"] = compute_app(api, policy, auth_uri=auth_uri, behind=behind, link_prefix=links)
     apps["scheduler"] = _create_scheduler_app(shared.scheduler_policy, api, embedded)
     apps["metadata"] = _create_metadata_app(conf, api, _get_metadata_secret(conf, settings), process_meters)
     qemu_hosts = _create_qemu_hosts(conf, settings, api, embedded) if settings.use_qemu else None
@@ -153,10 +135,15 @@ def assemble(
     lab = create_lab(settings, api, agent, directory, controls)
     apps |= create_lab_apps(lab, embedded)
     consoles, fencing = create_console_proxy(conf, api), lab.faults.fencing if lab else None
-    conductor = _create_conductor(conf, api, settings, in_order)
-    reports = _create_report_handlers(conf, settings, api, cell1, directory, conductor)
+    conductor = _create_conductor(conf, settings, api, directory, cell1, process_meters, in_order)
     parts = [
-        *_create_control_plane(conf, api, cell1, reports, [*embedded_parts, hypervisors], conductor, process_meters),
+        api.notifications,
+        *create_scheduler(conf, cells, bus, clients, api.notifications, conf.host, process_meters).parts,
+        Part(lambda: crash_safe_call.release_all(api), bus.close),  # no other process serves requests
+        *conductor.parts,
+        *embedded_parts,
+        hypervisors,
+        Part(conductor.service.engine.poll, lambda: None),  # what was journaled just before the last process ended
         *(create_host_monitor(conf, api, cell.uuid, process_meters, fencing) for cell in api.cells),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases delayed responses
@@ -170,17 +157,42 @@ def assemble(
     return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, list(agent.hosts))
 
 
-def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in_order: Pool | None) -> Conductor:
-    return Conductor(
-        api,
-        WORKFLOWS,
-        ServerRecorder(ActionNotifications(api), conf.host),
-        me=conf.host,
-        host=conf.host,
-        on_events=NetworkCache(api).handle_events,
-        settings=_SLOW_POLL_ENGINE if settings.temporary or in_order else EngineSettings(threads=_STEP_THREADS),
-        pool=SharedExecutor(in_order) if in_order else None,
+def _create_conductor(
+    conf: Any,
+    cloud: AllInOneSettings,
+    api: ApiContext,
+    directory: AgentDirectory,
+    cell1: str,
+    meters: Meters,
+    in_order: Executor | None,
+) -> ConductorCore:
+    """Create the conductor. The agent's hosts are in cell1, except in a twin."""
+    settings = _SLOW_POLL_ENGINE if cloud.temporary or in_order else EngineSettings(threads=_STEP_THREADS)
+    pool = _SharedExecutor(in_order) if in_order else None
+    conductor = create_conductor(
+        conf, api, directory, conf.host, cell1, all_in_one=True, meters=meters, settings=settings, pool=pool
     )
+    if cloud.twin:
+        from kilonova.all_in_one.twin import ReportRouter
+
+        reports = {  # the engine must see each heartbeat once
+            cell: conductor.create_reports(cell, None if number else conductor.service.on_heartbeat)
+            for number, cell in enumerate(dict.fromkeys(host.cell for host in cloud.twin.hosts))
+        }
+        conductor.handlers.update(ReportRouter(cloud.twin, reports).handlers())
+    return conductor
+
+
+class _SharedExecutor:
+    """An `Executor` that runs tasks in a shared single-thread pool, and leaves closing the pool to its owner."""
+
+    def __init__(self, pool: Executor) -> None:
+        self.submit = pool.submit
+
+    def close(self, seconds: float = 5.0) -> None:
+        done = threading.Event()
+        self.submit(done.set)
+        runtime.get().wait(done, seconds)
 
 
 def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
@@ -203,33 +215,6 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         starter_networks=twin is None and (file is None or file.keeps_default_networks),
         cheap_hashes=settings.temporary,
     )
-
-
-def _create_api_context(
-    conf: Any, cloud: AllInOneSettings, dbs: Databases, clients: Clients, passwords: PasswordCipher, bus: LocalBus
-) -> tuple[ApiContext, str, AgentDirectory]:
-    cells, cell1 = _prepare_cells(cloud, dbs)
-    directory = AgentDirectory(lambda: [cell.database for cell in cells], _get_service_down_time(conf))
-    settings = replace(compute_settings.from_conf(conf), only_compute_service=True)
-    api = ApiContext(
-        cells=cells,
-        bus=bus,
-        settings=settings,
-        images=clients.images,
-        network=clients.network,
-        volumes=clients.volumes,
-        placement=clients.placement,
-        identity=clients.identity,
-        accelerators=clients.accelerators,
-        baremetal=clients.baremetal,
-        shares=clients.shares,
-        agent_of=directory.find_agent,
-        resources_of=sum_resources,
-        passwords=passwords,
-        notifications=notifications.from_conf(conf),
-    )
-    watch_servers(api)
-    return api, cell1, directory
 
 
 def _create_placement_app(dbs: Databases, embedded: EmbeddedServices, auth_uri: str, policy: Policy) -> WsgiApp:
@@ -263,69 +248,6 @@ def _create_metadata_app(conf: Any, api: ApiContext, secret: str, process_meters
     return middleware.build_pipeline(
         app, service="metadata", settings=middleware.load_settings(conf, meters=process_meters)
     )
-
-
-def _create_report_handlers(
-    conf: Any, settings: AllInOneSettings, api: ApiContext, cell1: str, directory: AgentDirectory, conductor: Conductor
-) -> dict[str, Handler]:
-    """Create the handlers of the agent's reports. Its hosts are in cell1, except in a twin."""
-
-    def create(cell: str, *, first: bool = True) -> dict[str, Handler]:
-        return AgentReports(
-            api.cells.database(cell),
-            api.cells.api,
-            cell,
-            api.bus,
-            NewHostPolicy.from_conf(conf, all_in_one=True),
-            conductor.on_heartbeat if first else None,  # which must see each heartbeat once
-            directory,
-            resume_guests=partial(is_resumed, api),
-            notifications=api.notifications,
-        ).handlers()
-
-    if settings.twin is None:
-        return create(cell1)
-    from kilonova.all_in_one.twin import ReportRouter
-
-    served = list(dict.fromkeys(host.cell for host in settings.twin.hosts))
-    return ReportRouter(settings.twin, {cell: create(cell, first=cell == served[0]) for cell in served}).handlers()
-
-
-def _create_control_plane(
-    conf: Any,
-    api: ApiContext,
-    cell1: str,
-    reports: dict[str, Handler],
-    used: list[Any],
-    conductor: Conductor,
-    process_meters: Meters,
-) -> list[Any]:
-    """Return the control plane's components in start order: scheduler, conductor, then those in `used`.
-
-    reports: the handlers of the agent's reports.
-    used: further components, on which the conductor's workflows depend.
-    """
-    cells, bus = api.cells, api.bus
-    external_services = ExternalServices(api.identity, api.network, api.placement)
-    scheduling = create_scheduler(conf, cells, api.placement, external_services, conf.host, api.notifications)
-    notifier = api.notifications
-    drives = config_drive.build_handlers(api, metadata_settings.from_conf(conf))
-    poll_interval = conf.volume_usage_poll_interval
-    period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api, meters=process_meters)
-    handlers = reports | drives | reconcilers.handlers()
-    return [
-        notifier,
-        Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval, notifier),
-        *scheduling.parts,
-        Part(lambda: bus.serve("scheduler", measure_decisions(scheduling.handlers, process_meters)), bus.close),
-        Part(lambda: crash_safe_call.release_all(api), lambda: None),  # no other process serves requests
-        Part(lambda: conductor.start(bus, handlers), conductor.close),
-        reconcilers,
-        *([UsageAuditor(cells.database(cell1), period, notifier)] if conf.instance_usage_audit else []),
-        *([VolumeUsagePoller(api, cells.database(cell1), notifier, poll_interval)] if poll_interval > 0 else []),
-        *used,
-        Part(conductor.engine.poll, lambda: None),  # workflows that were journaled just before the last process ended
-    ]
 
 
 def _create_qemu_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, embedded: EmbeddedServices) -> QemuHosts:
@@ -377,10 +299,6 @@ def _stop_agent(agent: Agent, driver: Driver) -> None:
         driver.end_delays()
     agent.stop()
     driver.close()
-
-
-def _get_service_down_time(conf: Any) -> float:
-    return liveness.get_down_time(conf.report_interval, conf.service_down_time)
 
 
 def _prepare_cells(settings: AllInOneSettings, dbs: Databases) -> tuple[Cells, str]:

@@ -20,7 +20,7 @@ from kilonova.all_in_one.process_wide_objects import SharedResources
 from kilonova.all_in_one.resettable_cloud import CloudNotRunning, ReplaceableCloud, to_not_running_error
 from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOneSettings, Secrets
 from kilonova.core import clock, ids
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import run_token, runtime
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.lab.reset_and_snapshot_protocols import LabCloud
@@ -110,7 +110,7 @@ class LabClouds:
         self._running[cloud.id] = _RunningCloud(cloud, app)
         if has_defaults:
             with suppress(RuntimeError):  # the system cannot start another thread
-                threads.start("spare-cloud", self._start_spare)
+                runtime.start("spare-cloud", self._start_spare)
         return cloud
 
     def list_all(self) -> list[LabCloud]:

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import logging
 import socket
-import threading
 from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.conf.all_in_one import NAMESPACE_DIR, AllInOneSettings
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.http.server.server import HttpServer
 from kilonova.rootless.client import RootlessNamespace
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -41,34 +41,30 @@ class NamespaceMonitor:
             settings,
             serve,
         )
-        self._on_recreated, self._stopped = renewed, threading.Event()
-        self._thread: threading.Thread | None = None
+        self._on_recreated, self._failing = renewed, False
+        self._periodic = PeriodicTasks([Task("namespace-monitor", _INTERVAL, self._check)], log_failure)
         self._server: HttpServer | None = None
         self._namespace_id = ""  # the identity of the namespace in which the server listens
 
     def start(self) -> None:
         """Repair the namespace once and start the monitoring thread. Raises an OSError if the repair fails."""
         self._repair()
-        self._thread = threads.start("namespace-monitor", self._watch)
+        self._periodic.start()
 
     def stop(self) -> None:
         """Stop monitoring and stop the HTTP server. The namespace and its guests keep running."""
-        self._stopped.set()
-        if self._thread:
-            self._thread.join()
+        self._periodic.stop(120.0)  # a running repair may still start an HTTP server
         if self._server:
             self._server.stop()
 
-    def _watch(self) -> None:
-        failing = False
-        while not self._stopped.wait(_INTERVAL):
-            try:
-                self._repair()
-                failing = False
-            except OSError as error:
-                if not failing:
-                    LOG.warning("The namespace of the guests cannot be repaired at the moment: %s", error)
-                failing = True
+    def _check(self) -> None:
+        try:
+            self._repair()
+            self._failing = False
+        except OSError as error:
+            if not self._failing:
+                LOG.warning("The namespace of the guests cannot be repaired at the moment: %s", error)
+            self._failing = True
 
     def _repair(self) -> None:
         self._namespace.repair()

@@ -17,7 +17,8 @@ from kilonova.bus import codec
 from kilonova.bus.dispatcher import check_handlers, handle_message
 from kilonova.bus.interface import Handler, NoConsumer
 from kilonova.bus.rpc_method import Call, Rep, Req
-from kilonova.core.concurrency.pool import Executor, Pool
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context, current
 from kilonova.sql.open_transaction import in_transaction
 
@@ -36,7 +37,7 @@ class LocalBus:
     """
 
     def __init__(self, pool: Executor | None = None, inline: Iterable[Call[Any, Any]] = ()) -> None:
-        self._pool: Executor = pool or Pool("bus")
+        self._pool: Executor = pool or runtime.get().create_pool("bus")
         self._inline = {row.name for row in inline}
         self._lock = threading.Lock()
         self._servers: tuple[_Server, ...] = ()

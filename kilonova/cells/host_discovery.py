@@ -7,7 +7,6 @@ work: the first by host name among the schedulers that are up.
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -15,9 +14,10 @@ from typing import Final
 from kilonova.cells import registry
 from kilonova.cells.cell_databases import Cell, Cells
 from kilonova.core import clock
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.db.queries import services
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -25,7 +25,7 @@ _SCHEDULER: Final = "nova-scheduler"
 
 
 class HostDiscovery:
-    """A thread that discovers hosts every `interval` seconds, between `start` and `stop`.
+    """A thread that discovers hosts every `interval` seconds.
 
     host: this scheduler's name in the services table.
     down_time: seconds without a heartbeat after which another scheduler counts as down.
@@ -35,21 +35,9 @@ class HostDiscovery:
         self, cells: Cells, open_database: Callable[[str], Database], host: str, *, interval: float, down_time: float
     ) -> None:
         self._cells, self._open, self._host = cells, open_database, host
-        self._interval, self._down_time = interval, down_time
+        self._down_time = down_time
         self._warned = False
-        self._stopping = threading.Event()
-        self._thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        """Start the host discovery thread."""
-        self._stopping.clear()
-        self._thread = threads.start("discovery", self._loop)
-
-    def stop(self) -> None:
-        """Stop the host discovery thread."""
-        self._stopping.set()
-        if self._thread is not None:
-            self._thread.join(timeout=10)
+        self.periodic = PeriodicTasks([Task("discovery", interval, self.run_once)], log_failure)
 
     def run_once(self) -> None:
         """Map newly registered compute hosts to their cells, if this scheduler is the leader.
@@ -78,13 +66,6 @@ class HostDiscovery:
                 rows = services.list_services(connection, binary=_SCHEDULER)
                 up |= {row.host for row in rows if row.is_up(clock.utcnow(), self._down_time)}
         return min(up) == self._host
-
-    def _loop(self) -> None:
-        while not self._stopping.wait(self._interval):
-            try:
-                self.run_once()
-            except Exception:
-                LOG.exception("Host discovery failed")
 
 
 @contextmanager

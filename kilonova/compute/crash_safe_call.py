@@ -16,8 +16,6 @@ itself; the request then calls `finish` instead of `proceed`.
 
 from __future__ import annotations
 
-import logging
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -30,7 +28,7 @@ from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.actions import ROWS, Action, check
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import actions as records
@@ -38,8 +36,7 @@ from kilonova.db.queries import servers
 from kilonova.db.queries.workflows import journal
 from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
-
-LOG = logging.getLogger(__name__)
+from kilonova.sql.transient_errors import log_failure
 
 Write = Callable[[Connection], None]
 P = TypeVar("P", bound=msgspec.Struct)
@@ -100,22 +97,18 @@ class JournaledCall:
 
         The renewals run in a background thread.
         """
-        done = threading.Event()
         database, tables = self.api.database(self.database)
 
         def renew() -> None:
-            while not done.wait(_RENEW_S):
-                try:
-                    with database.write() as connection:
-                        journal.postpone(connection, tables, self.workflow.id, HOLD_S)
-                except Exception as error:
-                    LOG.warning("The hold on workflow %s could not be renewed: %s", self.workflow.id, error)
+            with database.write() as connection:
+                journal.postpone(connection, tables, self.workflow.id, HOLD_S)
 
-        threads.start("journaled-call", renew)
+        renewals = PeriodicTasks([Task("renew-hold", _RENEW_S, renew)], log_failure)
+        renewals.start()
         try:
             yield
         finally:
-            done.set()
+            renewals.stop(0)
 
     def proceed(
         self, params: msgspec.Struct, write: Write | None = None, *, remove: Callable[[], object] | None = None

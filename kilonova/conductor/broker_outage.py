@@ -13,12 +13,14 @@ from typing import Final
 
 from kilonova.bus import calls
 from kilonova.bus.interface import Bus
-from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.core import clock
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.keyed_pool import KeyedPool
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries import agent_liveness
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -26,7 +28,7 @@ _CHECKS_PER_DOWN_TIME: Final = 6
 _PROBE: Final = calls.AgentHeartbeat("", 0, 0)
 
 
-class BrokerOutageMonitor(PeriodicJob):
+class BrokerOutageMonitor:
     """A conductor's thread that detects broker outages.
 
     down_time: seconds without a heartbeat after which a host is down.
@@ -36,9 +38,10 @@ class BrokerOutageMonitor(PeriodicJob):
     def __init__(self, cell: Database, bus: Bus, down_time: float, grace_period: float) -> None:
         self._cell, self._bus, self._down_time, self._grace_period = cell, bus, down_time, grace_period
         self._missing = 0  # agents that were presumed up at the last check
-        self._probe: threading.Thread | None = None
+        self._probe = KeyedPool("broker-probe", 1)
         self._replied = threading.Event()
-        super().__init__("broker-outage", self.check, down_time / _CHECKS_PER_DOWN_TIME)
+        self._interval = down_time / _CHECKS_PER_DOWN_TIME
+        self.periodic = PeriodicTasks([Task("broker-outage", self._interval, self.check)], log_failure)
 
     def check(self) -> None:
         """Presume agents up during an outage, and afterwards for as long as more of them return."""
@@ -60,10 +63,10 @@ class BrokerOutageMonitor(PeriodicJob):
         return latest is not None and self._interval < clock.age(latest) <= self._grace_period
 
     def _is_broker_delivering(self) -> bool:
-        if self._probe is None or not self._probe.is_alive():  # a call blocks until the broker is reachable
+        if not self._probe:  # a call blocks until the broker is reachable
             self._replied.clear()
-            self._probe = threads.start("broker-probe", self._send_probe)
-        return self._replied.wait(self._interval / 2)
+            self._probe.submit(None, self._send_probe)
+        return runtime.get().wait(self._replied, self._interval / 2)
 
     def _send_probe(self) -> None:
         with suppress(Unavailable):

@@ -6,17 +6,18 @@ from collections.abc import Mapping
 
 from kilonova.bus.notifications import Notifications
 from kilonova.compute.notifications.resources import send_service
-from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.core import clock
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.db.queries import services
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 CONDUCTOR = {"nova-conductor": "conductor"}
 SCHEDULER = {"nova-scheduler": "scheduler"}
 
 
-class Heartbeat(PeriodicJob):
+class Heartbeat:
     """A thread that writes the heartbeats of this process's services (conductor, scheduler) to the database.
 
     binaries: maps each service's binary name to its RPC topic.
@@ -37,7 +38,7 @@ class Heartbeat(PeriodicJob):
         self._notifications = notifications or Notifications(None)
         self._rows: tuple[int, ...] = ()
         self._last_success = clock.utcnow()
-        super().__init__("heartbeat", self.beat, report_interval)
+        self._periodic = PeriodicTasks([Task("heartbeat", report_interval, self.beat)], log_failure)
 
     def start(self) -> None:
         """Register the services and send heartbeats from a thread."""
@@ -46,11 +47,11 @@ class Heartbeat(PeriodicJob):
         for service in self._list_for_notifications():
             if service.id in self._rows and service.id not in known:
                 send_service(self._notifications, "create", service)
-        super().start()
+        self._periodic.start()
 
     def stop(self) -> None:
         """Stop the heartbeats. The services count as down after `service_down_time`."""
-        super().stop()
+        self._periodic.stop()
         clock.set_outage(None)
 
     def beat(self) -> None:

@@ -11,11 +11,11 @@ operator applies them.
 from __future__ import annotations
 
 import logging
-import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from kilonova.bus import calls
@@ -50,7 +50,8 @@ from kilonova.conductor.reconcilers.state_between_runs import (
     select_due,
 )
 from kilonova.core import clock, context, ids
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
 from kilonova.core.metrics import OFF, Meters
@@ -245,20 +246,15 @@ class ReconcilerLoop:
     ) -> None:
         self._report_only = report_only
         self._api, self._rows, self._meters = api, tuple(reconcilers), meters
-        self._stop = threading.Event()
-        self._states: dict[str, ReconcilerState] = {row.name: ReconcilerState(self._stop.wait) for row in self._rows}
-        self._thread: threading.Thread | None = None
+        self._created_at, task = clock.monotonic(), partial(Task, adaptive=True, thread="reconcilers")
+        tasks = [
+            task(row.name, row.interval, partial(self._run_periodically, row), first=INITIAL_DELAY_S + number)
+            for number, row in enumerate(self._rows)
+        ]
+        self.periodic = PeriodicTasks(tasks, log_failure)
+        pause = partial(runtime.get().wait, self.periodic.stopping)
+        self._states = {row.name: ReconcilerState(pause) for row in self._rows}
         self.leaks: Counter[str] = Counter()
-
-    def start(self) -> None:
-        """Start the background thread that runs the reconcilers periodically."""
-        self._thread = threads.start("reconcilers", self._loop)
-
-    def stop(self) -> None:
-        """Stop, after the current reconciler has ended."""
-        self._stop.set()
-        if self._thread is not None:
-            self._thread.join(10.0)
 
     def handlers(self) -> dict[str, Handler]:
         """Return the conductor's RPC handlers with which operators list and run reconcilers."""
@@ -327,21 +323,14 @@ class ReconcilerLoop:
         ]
         return ReconcileResult(tuple(done.values())[:_MAX_FINDINGS_SHOWN], tuple(unrepaired[:_MAX_FINDINGS_SHOWN]))
 
-    def _loop(self) -> None:
-        started = clock.monotonic()
-        due_at = {row.name: started + INITIAL_DELAY_S + number for number, row in enumerate(self._rows)}
-        while not self._stop.wait(max(0.0, min(due_at.values()) - clock.monotonic())):
-            for row in self._rows:
-                run_started, cpu = clock.monotonic(), time.thread_time()
-                if due_at[row.name] <= run_started and not self._stop.is_set():
-                    try:
-                        self.run(row.name)
-                    except KilonovaError as error:
-                        LOG.warning("Reconciler %s could not finish and will run again: %s", row.name, error.text)
-                    except Exception as error:
-                        log_failure(LOG, error, "Reconciler %s failed", row.name)
-                    ended, cpu = clock.monotonic(), time.thread_time() - cpu
-                    wait = get_delay(
-                        row, self._states[row.name], took=ended - run_started, cpu=cpu, uptime=ended - started
-                    )
-                    due_at[row.name] = ended + wait
+    def _run_periodically(self, row: Reconciler) -> float:
+        """Run a reconciler, and return the seconds until its next run."""
+        started, cpu = clock.monotonic(), time.thread_time()
+        try:
+            self.run(row.name)
+        except KilonovaError as error:
+            LOG.warning("Reconciler %s could not finish and will run again: %s", row.name, error.text)
+        except Exception as error:
+            log_failure(LOG, error, "Reconciler %s failed", row.name)
+        ended, cpu = clock.monotonic(), time.thread_time() - cpu
+        return get_delay(row, self._states[row.name], took=ended - started, cpu=cpu, uptime=ended - self._created_at)

@@ -58,9 +58,13 @@ class Conductor:
             command_report.name: self._deliver_report,
         }
 
-    def start(self, bus: Bus, more: Mapping[str, Handler] | None = None) -> None:
-        """Serve the workflow handlers and the additional handlers in `more`, then resume unfinished workflows."""
+    def serve(self, bus: Bus, more: Mapping[str, Handler] | None = None) -> None:
+        """Serve the workflow handlers and the additional handlers in `more`."""
         self._stop_serving = bus.serve("conductor", {**self.handlers(), **(more or {})}, address=self.engine.me)
+
+    def start(self, bus: Bus, more: Mapping[str, Handler] | None = None) -> None:
+        """Call `serve`, then resume unfinished workflows."""
+        self.serve(bus, more)
         self.engine.start()
 
     def close(self) -> None:

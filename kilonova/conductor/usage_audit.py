@@ -15,13 +15,14 @@ from kilonova.bus.notification_sender import Sender
 from kilonova.bus.notifications import Notifications
 from kilonova.compute.notifications.server_events import NOTIFICATIONS, build_notification
 from kilonova.compute.notifications.server_snapshot import read_context
-from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.core import clock, context
 from kilonova.core.audit_period import AuditPeriod
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.server import Server
 from kilonova.db.queries import usage_audits
 from kilonova.db.queries.usage_audits import DONE, RUNNING, UsageAudit
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -31,7 +32,7 @@ _RETENTION: Final = timedelta(days=400)
 _BATCH: Final = 100  # servers
 
 
-class UsageAuditor(PeriodicJob):
+class UsageAuditor:
     """A conductor's thread that runs the usage audit for the hosts of its cell.
 
     It stops after the current batch of servers. Another conductor, or the next start, continues.
@@ -39,7 +40,7 @@ class UsageAuditor(PeriodicJob):
 
     def __init__(self, cell: Database, period: AuditPeriod, notifications: Notifications) -> None:
         self._cell, self._period, self._notifications = cell, period, notifications
-        super().__init__("usage-audit", self.audit, _INTERVAL, jitter=0.2)
+        self.periodic = PeriodicTasks([Task("usage-audit", _INTERVAL, self.audit, jitter=0.2)], log_failure)
 
     def audit(self) -> None:
         """Send the last period's `instance.exists` notifications for each host that has not been audited yet."""
@@ -54,7 +55,7 @@ class UsageAuditor(PeriodicJob):
         try:
             for host in pending:
                 record = records.get(host) or usage_audits.begin(self._cell, host, start, end)
-                if record is not None and not self._stopping.is_set():
+                if record is not None and not self.periodic.stopping.is_set():
                     self._audit_host(sender, start, end, record)
         finally:
             sender.close()
@@ -68,7 +69,7 @@ class UsageAuditor(PeriodicJob):
     def _audit_host(self, sender: Sender, start: datetime, end: datetime, first: UsageAudit) -> None:
         record: UsageAudit | None = first._replace(instances=0, errors=0)
         stored, after = first, 0
-        while record is not None and record.state == RUNNING and not self._stopping.is_set():
+        while record is not None and record.state == RUNNING and not self.periodic.stopping.is_set():
             with self._cell.read() as connection:
                 servers = usage_audits.list_servers(connection, first.host, start, end, after, _BATCH)
             errors = sum(not self._send(sender, server, (start, end)) for server in servers)

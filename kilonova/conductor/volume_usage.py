@@ -17,27 +17,28 @@ from kilonova.bus.diagnostics import DiskUse
 from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.compute.api_context import ApiContext
-from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.core import clock, context
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import volume_usages
 from kilonova.db.queries.volume_usages import ServerWithVolumes
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
 _RETENTION: Final = timedelta(days=30)  # the totals of a server that is off for longer restart at zero
 
 
-class VolumeUsagePoller(PeriodicJob):
+class VolumeUsagePoller:
     """A conductor's thread that polls the hosts of its cell for volume usage.
 
     interval: seconds between polls.
     """
 
     def __init__(self, api: ApiContext, cell: Database, notifications: Notifications, interval: int) -> None:
-        self._api, self._cell, self._notifications = api, cell, notifications
-        super().__init__("volume-usage", self.send, interval, jitter=0.1)
+        self._api, self._cell, self._notifications, self._interval = api, cell, notifications, interval
+        self.periodic = PeriodicTasks([Task("volume-usage", interval, self.send, jitter=0.1)], log_failure)
 
     def send(self) -> int:
         """Poll the usage of all volumes and send the notifications. Returns the number of volumes reported."""
@@ -56,7 +57,7 @@ class VolumeUsagePoller(PeriodicJob):
             with self._cell.read() as connection:
                 batch = volume_usages.list_server_page(connection, after)
             for server in batch:
-                if self._stopping.is_set():
+                if self.periodic.stopping.is_set():
                     return
                 yield server
             if not batch:

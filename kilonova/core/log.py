@@ -10,7 +10,6 @@ from __future__ import annotations
 import logging
 import os
 import sys
-import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -19,13 +18,13 @@ from typing import Any, Final
 from oslo_context import context as oslo
 
 from kilonova.core import log_config, stack_dump
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import Invalid
 from kilonova.core.escaping import PrintableLogRecord
 from kilonova.core.log_file import DeferredHandler, LogFile
 
 LOG = logging.getLogger(__name__)
 
-_thread = threading.local()
 _process_service: str | None = None
 _copies: dict[int, list[logging.LogRecord]] = {}
 _MAX_LENGTH: Final = 300  # characters
@@ -42,14 +41,14 @@ def truncate(text: str) -> str:
 
 def enter(service: str) -> str | None:
     """Set the service name in this thread's log lines. Return the previous name, to pass to `leave`."""
-    previous = getattr(_thread, "service", None)
-    _thread.service = service
+    previous = getattr(threads.local, "service", None)
+    threads.local.service = service
     return previous
 
 
 def leave(previous: str | None) -> None:
     """Restore the service name in this thread's log lines to the value that `enter` returned."""
-    _thread.service = previous
+    threads.local.service = previous
 
 
 class LineFormatter(logging.Formatter):
@@ -68,7 +67,7 @@ class LineFormatter(logging.Formatter):
         stamp = self._second
         if stamp[0] != second:
             stamp = self._second = (second, time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(second)))
-        service = getattr(_thread, "service", None) or _process_service or "kilonova"
+        service = getattr(threads.local, "service", None) or _process_service or "kilonova"
         head = (
             f"{stamp[1]}.{int(record.msecs):03d} {self._pid} {record.levelname} {service} {record.name} "
             f"[{_format_request_ids()}] "

@@ -14,7 +14,7 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
 
 _DELAY: Final = 0.05  # maximum seconds between logging and writing a line; lines of that time are written together
 
@@ -102,10 +102,9 @@ class DeferredHandler(logging.Handler):
         super().__init__()
         self._target = target
         self._lines: deque[str] = deque()
-        self._has_lines = threading.Event()
-        self._pause = threading.Event()  # never set: its wait takes real time, also in a simulation
+        self._has_lines = self._pausing = False
         self._writing = threading.RLock()  # reentrant, because a garbage collection during a write may log
-        self._thread: threading.Thread | None = None
+        self._loop: runtime.Loop | None = None
         self._unreported, self._reason, self._stopping = 0, "", False
         self.dropped = 0
         atexit.register(self.flush)
@@ -126,27 +125,31 @@ class DeferredHandler(logging.Handler):
             self._lines.append(self.format(record))
             if record.levelno >= logging.ERROR:
                 self.flush()
-            elif not self._has_lines.is_set():
-                self._has_lines.set()
-                if self._thread is None:
-                    self._start()
+            elif not self._has_lines:
+                self._has_lines = True
+                self._wake()
         except Exception:
             with suppress(Exception):  # reporting the error may fail too, for lack of memory
                 self.handleError(record)
 
-    def _start(self) -> None:
+    def _wake(self) -> None:
+        if self._loop is not None:
+            self._loop.wake()
+            return
+        self._loop = loop = runtime.get().create_loop("log", self._pause_or_write)
         try:
-            self._thread = threads.start("log", self._run)
+            loop.start()
         except RuntimeError:  # the system allows no more threads
-            self._has_lines.clear()
+            self._loop, self._has_lines = None, False
             self.flush()
 
-    def _run(self) -> None:
-        while not self._stopping:
-            self._has_lines.wait()
-            self._pause.wait(_DELAY)
-            self._has_lines.clear()
-            self.flush()
+    def _pause_or_write(self) -> float | None:
+        if self._has_lines and not self._pausing:
+            self._pausing = True
+            return _DELAY
+        self._has_lines = self._pausing = False
+        self.flush()
+        return None if self._stopping else runtime.UNTIL_WOKEN
 
     def flush(self) -> None:
         """Write the queued lines, dropping any that cannot be written."""
@@ -173,7 +176,8 @@ class DeferredHandler(logging.Handler):
         """Write the queued lines, close the file and end the thread."""
         atexit.unregister(self.flush)
         self._stopping = True
-        self._has_lines.set()
+        if self._loop is not None:
+            self._loop.wake()
         self.flush()
         with self._writing:
             self._target.close()

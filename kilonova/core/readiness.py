@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final
 
 from kilonova.core import clock
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import run_token, runtime
 
 LOG = logging.getLogger(__name__)
 
@@ -73,7 +73,7 @@ class Readiness:
         probes = [(check, self._start(check)) for check in self._list_checks()]
         with run_token.release():
             for _, probe in probes:
-                probe.done.wait(max(0.0, probe.started + TIMEOUT - clock.monotonic()))
+                runtime.get().wait(probe.done, max(0.0, probe.started + TIMEOUT - clock.monotonic()))
         results = {check.name: probe.result for check, probe in probes}
         redundant = [results[check.name] == OK for check, _ in probes if check.redundant]
         required = [results[check.name] == OK for check, _ in probes if not check.redundant]
@@ -86,7 +86,7 @@ class Readiness:
             probe, now = self._probes.get(check.name), clock.monotonic()
             if probe is None or (probe.done.is_set() and now - probe.ended >= MAX_AGE):
                 probe = _Probe(now)
-                threads.start("readiness", partial(_call, check, probe))
+                runtime.start("readiness", partial(_call, check, probe))
                 self._probes[check.name] = probe
             return probe
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import run_token, runtime
 
 LOG = logging.getLogger(__name__)
 
@@ -51,19 +51,22 @@ class Outbox:
     def __init__(self, notifier: Notifier, sent: Callable[[Sequence[Event]], None] = lambda _events: None) -> None:
         self._notifier, self._sent = notifier, sent
         self._queue: deque[Event] = deque(maxlen=MAX_QUEUED_EVENTS)
-        self._changed = threading.Condition()
+        self._lock = threading.Lock()
         self._stopping = False
-        self._thread: threading.Thread | None = None
+        self._batch: list[Event] = []  # being sent
+        self._failures = 0  # of that batch
+        self._loop = runtime.get().create_loop("events-to-compute", self._deliver)
 
     def put(self, events: Sequence[Event]) -> None:
         """Queue events, in order."""
         if not events:
             return
-        with self._changed:
+        with self._lock:
             if len(self._queue) + len(events) > MAX_QUEUED_EVENTS:
                 LOG.error("The queue of events for compute exceeds %s; dropping the oldest", MAX_QUEUED_EVENTS)
             self._queue.extend(events)
-            self._changed.notify()
+        if not self._failures:
+            self._loop.wake()
 
     def start(self, first: Sequence[Event]) -> None:
         """Start the delivery thread.
@@ -72,41 +75,33 @@ class Outbox:
         """
         self.put(first)
         self._stopping = False
-        self._thread = threads.start("events-to-compute", self._run)
+        self._loop.start()
 
     def stop(self) -> None:
         """Try once to deliver the queued events, then stop the delivery thread."""
-        with self._changed:
-            self._stopping = True
-            self._changed.notify()
-        if self._thread is not None:
-            self._thread.join()
-            self._thread = None
+        self._stopping = True
+        self._loop.wake()
+        self._loop.join()
 
-    def _run(self) -> None:
-        while True:
-            with self._changed:
-                while not self._queue and not self._stopping:
-                    self._changed.wait()
-                batch = [self._queue.popleft() for _ in range(min(_BATCH_SIZE, len(self._queue)))]
-            if not batch:
-                return
-            self._deliver(batch)
-            self._sent(batch)
-
-    def _deliver(self, batch: list[Event]) -> None:
-        for wait in (*_RETRY_DELAYS, None):
-            try:
-                with run_token.hold():
-                    self._notifier.send(batch)
-                return
-            except Exception as error:
-                if wait is None or self._stopping:
-                    LOG.error("Dropping %s undelivered events (first: %s): %s", len(batch), batch[0], error)
-                    return
+    def _deliver(self) -> float | None:
+        stopping = self._stopping
+        with self._lock:
+            self._batch = self._batch or [self._queue.popleft() for _ in range(min(_BATCH_SIZE, len(self._queue)))]
+        if not (batch := self._batch):
+            return None if stopping else runtime.UNTIL_WOKEN
+        try:
+            with run_token.hold():
+                self._notifier.send(batch)
+        except Exception as error:
+            if self._failures < len(_RETRY_DELAYS) and not self._stopping:
+                wait = _RETRY_DELAYS[self._failures]
+                self._failures += 1
                 LOG.warning("Failed to send %s events to compute; retry in %s s: %s", len(batch), wait, error)
-                with self._changed:
-                    self._changed.wait_for(lambda: self._stopping, wait)
+                return wait
+            LOG.error("Dropping %s undelivered events (first: %s): %s", len(batch), batch[0], error)
+        self._batch, self._failures = [], 0
+        self._sent(batch)
+        return 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import agent_rpc
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
 
@@ -38,5 +38,5 @@ def fetch(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
             _call_slots.release()
 
     if _call_slots.acquire(blocking=False):
-        threads.start("bus-addresses", call).join(_TIMEOUT_S)
+        runtime.start("bus-addresses", call).join(_TIMEOUT_S)
     return tuple(addresses)

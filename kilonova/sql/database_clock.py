@@ -7,7 +7,6 @@ time advances with the host's monotonic clock, so a step of the host's wall cloc
 from __future__ import annotations
 
 import logging
-import threading
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -15,8 +14,9 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkewMonitor
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -34,8 +34,7 @@ class SharedClock:
         self._previous: clock.Clock | None = None
         self._base = _EPOCH  # the database's time when the host's monotonic clock was zero
         self._skew = ClockSkewMonitor("this host", "the database's")
-        self._stop = threading.Event()
-        self._thread: threading.Thread | None = None
+        self._periodic = PeriodicTasks([Task("shared-clock", SYNC_INTERVAL, self._try_to_synchronize)], log_failure)
 
     def start(self) -> None:
         """Synchronize, install the clock, and go on synchronizing in a background thread.
@@ -44,13 +43,11 @@ class SharedClock:
         """
         self.synchronize()
         self._previous = clock.install(self)
-        self._thread = threads.start("shared clock", self._loop)
+        self._periodic.start()
 
     def stop(self) -> None:
         """Stop synchronizing and restore the previous clock."""
-        self._stop.set()
-        if self._thread is not None:
-            self._thread.join(5.0)
+        self._periodic.stop(5.0)
         if self._previous is not None:
             clock.install(self._previous)
             self._previous = None
@@ -81,12 +78,11 @@ class SharedClock:
             self._base = base
         self._skew.record((self._previous or _HOST).utcnow() - self.utcnow())
 
-    def _loop(self) -> None:
-        while not self._stop.wait(SYNC_INTERVAL):
-            try:
-                self.synchronize()
-            except sa.exc.SQLAlchemyError as error:
-                LOG.debug("The database's clock cannot be read: %s", error)
+    def _try_to_synchronize(self) -> None:
+        try:
+            self.synchronize()
+        except sa.exc.SQLAlchemyError as error:
+            LOG.debug("The database's clock cannot be read: %s", error)
 
 
 def read_database_time(database: Database) -> datetime:

@@ -55,7 +55,7 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> Monito
     shared = shared or open_region(conf, for_clients=True)
     denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(load_compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
-    auth, api = Auth(conf), shared.create_api_context()
+    auth, (api, _) = Auth(conf), shared.create_api_context()
     load_for_requests(auth)
     watch_servers(api)
     shared.notifier.start()  # here, because other WSGI servers start no parts

@@ -35,7 +35,7 @@ def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     local = conf.database.connection and not has_api_database  # as installers configure the proxy of a cell
     shared = open_local_cell(conf) if local else open_region(conf, for_clients=True, of_cell=True)
     try:
-        proxy = create_console_proxy(conf, shared.create_api_context())
+        proxy = create_console_proxy(conf, shared.create_api_context()[0])
         shared.bus.connect()
     except BaseException:
         shared.close()

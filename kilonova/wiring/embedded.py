@@ -233,7 +233,7 @@ class EmbeddedServices:
             apps["networking"] = self.build_middleware("network")(net)
             balancers = load_balancer.make_app(net.api, self._identity.url)
             apps["load-balancer"] = self.build_middleware("load-balancer")(balancers)
-            parts += [net, bandwidth]
+            parts += [net, bandwidth.periodic]
         if "volumes" in self.settings.services:
             disks = self._create_volume_app(clients.images, compute_url)
             apps["volume"] = self.build_middleware("volume")(disks)

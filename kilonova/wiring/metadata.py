@@ -51,7 +51,7 @@ def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> M
     meters = create_meters(conf, http_metrics.METRICS)
     options = middleware.load_settings(conf, meters=meters)
     app = middleware.build_pipeline(
-        MetadataApp(shared.create_api_context(), settings), service="metadata", settings=options
+        MetadataApp(shared.create_api_context()[0], settings), service="metadata", settings=options
     )
     app = while_copy(app, shared.cells.api)
     monitor = Monitor(conf, "metadata", meters, partial(shared.list_checks, broker=False))

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.groups.http_server import build_server_url
 from kilonova.core import process_metrics
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.metrics import Meters, Metric, Sample
 from kilonova.core.readiness import OK, Check, Readiness, ReadinessReport
 from kilonova.http import monitoring_paths
@@ -59,12 +58,11 @@ class Monitor:
     def __init__(
         self, conf: Any, process: str, meters: Meters, list_checks: Callable[[], Iterable[Check]] = tuple
     ) -> None:
-        self._process, self._meters, self._interval = process, meters, conf.prometheus.refresh_interval
+        self._process, self._meters = process, meters
         self._has_port = process in get_ports(conf)
         self._readiness = Readiness(list_checks)
         self._collected: dict[Callable[[], Iterable[Sample]], tuple[Sample, ...]] = {}
-        self._stopping = threading.Event()
-        self._thread: threading.Thread | None = None
+        self._periodic = PeriodicTasks([Task("monitor", conf.prometheus.refresh_interval, self.refresh)], log_failure)
         self.waiting: str | None = STARTING
         self._serves_metrics = self._has_port
         meters.watch(self._iter_samples)
@@ -77,14 +75,12 @@ class Monitor:
         """Report the process as started, and update its metrics periodically if it serves them."""
         self.waiting = None
         if self._meters.on and self._serves_metrics:
-            self._thread = threads.start("monitor", self._loop)
+            self._periodic.start()
 
     def stop(self) -> None:
         """Report the process as stopping, and wait briefly for a running update."""
         self.waiting = STOPPING
-        self._stopping.set()
-        if self._thread is not None:
-            self._thread.join(5.0)
+        self._periodic.stop(5.0)
 
     def refresh(self) -> None:
         """Run the readiness checks and the collectors now."""
@@ -124,10 +120,6 @@ class Monitor:
             return self._meters(environ, start_response)
         error = {"code": 404, "title": "Not Found", "message": "This port serves only health checks and metrics."}
         return send_json(start_response, "404 Not Found", {"error": error})
-
-    def _loop(self) -> None:
-        while not self._stopping.wait(self._interval):
-            self.refresh()
 
     def _iter_samples(self) -> Iterator[Sample]:
         yield process_metrics.get_build_info(self._process)

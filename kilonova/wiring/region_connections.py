@@ -22,20 +22,19 @@ from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.cloud_status import get_database_label
-from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import database_urls
 from kilonova.conf.load import ConfigError
 from kilonova.conf.url_templates import expand_transport_url
-from kilonova.core import clock, liveness
+from kilonova.core import clock
 from kilonova.core.errors import Invalid, Unavailable
 from kilonova.core.readiness import Check
 from kilonova.db.queries import api_transport_url, cell_mappings, hosts
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.db.schema_sync import require_api, require_cell
-from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
 from kilonova.sql.urls import mask_password, parse
+from kilonova.wiring.api_context import create_api_context
 from kilonova.wiring.broker import build_broker_check, open_bus
 from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.process_components import Clients, build_clients
@@ -68,7 +67,6 @@ class RegionConnections:
     bus: CellBuses
     own_bus: AmqpBus
     clients: Clients
-    directory: AgentDirectory
     clock: SharedClock
     of_region: bool
     users: ServiceUsers
@@ -78,30 +76,10 @@ class RegionConnections:
         """The process's notification sender. A process that emits notifications starts and stops it."""
         return notifications.from_conf(self.conf)
 
-    def create_api_context(self, journals: Sequence[str] | None = None) -> ApiContext:
-        """Create the ApiContext that API operations and workflows use.
-
-        journals: the databases whose workflows this process runs.
-        """
-        clients = self.clients
-        return ApiContext(
-            cells=self.cells,
-            bus=self.bus,
-            settings=compute_settings.from_conf(self.conf),
-            images=clients.images,
-            network=clients.network,
-            volumes=clients.volumes,
-            placement=clients.placement,
-            identity=clients.identity,
-            accelerators=clients.accelerators,
-            baremetal=clients.baremetal,
-            shares=clients.shares,
-            agent_of=self.directory.find_agent,
-            resources_of=sum_resources,
-            passwords=PasswordCipher(self.conf.password_keys),
-            notifications=self.notifier,
-            journals=None if journals is None else tuple(journals),
-        )
+    def create_api_context(self, journals: Sequence[str] | None = None) -> tuple[ApiContext, AgentDirectory]:
+        """Call `api_context.create_api_context` with these connections."""
+        settings, keys = compute_settings.from_conf(self.conf), self.conf.password_keys
+        return create_api_context(settings, self.cells, self.bus, self.clients, self.notifier, keys, journals)
 
     def list_checks(self, *, broker: bool = True, cell0: bool = False) -> list[Check]:
         """Return the readiness checks of a process that serves all cells, and is ready while one of them is up."""
@@ -195,13 +173,9 @@ def open_local_cell(conf: Any) -> RegionConnections:
 def _assemble(
     conf: Any, opened: list[Database], cells: Cells, bus: CellBuses, own: AmqpBus, *, of_region: bool
 ) -> RegionConnections:
-    down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
-    directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)
     users = ServiceUsers(conf)
     clients = build_clients(users.create_client)
-    connections = RegionConnections(
-        conf, opened, cells, bus, own, clients, directory, SharedClock(cells.api), of_region, users
-    )
+    connections = RegionConnections(conf, opened, cells, bus, own, clients, SharedClock(cells.api), of_region, users)
     try:
         connections.clock.start()
     except BaseException:

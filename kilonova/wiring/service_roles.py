@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Collection
+from functools import partial
 from typing import Final, NamedTuple
 
 from kilonova.clients.auth import SERVICES, ServiceTokens
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
+from kilonova.sql.transient_errors import log_failure
 from kilonova.wiring.service_users import ServiceUsers
 
 LOG = logging.getLogger(__name__)
@@ -47,20 +48,13 @@ class RoleCheck:
     def __init__(self, users: ServiceUsers) -> None:
         self._users = users
         self._groups = sorted({owner for group in SERVICES if (owner := users.find_credentials_group(group))})
-        self._stopping = threading.Event()
+        self._periodic = PeriodicTasks([Task("role-check", RETRY_SECONDS, self._run, first=0)], log_failure)
+        self.start, self.stop = self._periodic.start, partial(self._periodic.stop, 0)
 
-    def start(self) -> None:
-        threads.start("role-check", self.run)
-
-    def stop(self) -> None:
-        self._stopping.set()
-
-    def run(self) -> None:
-        """Check each service user once, retrying until all could log in or `stop` is called."""
-        while True:
-            self._groups = [group for group in self._groups if not self._check(group)]
-            if not self._groups or self._stopping.wait(RETRY_SECONDS):
-                return
+    def _run(self) -> None:
+        self._groups = [group for group in self._groups if not self._check(group)]
+        if not self._groups:
+            self.stop()
 
     def _check(self, group: str) -> bool:
         try:

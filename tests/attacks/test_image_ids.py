@@ -31,6 +31,7 @@ def test_nobody_takes_the_id_of_a_deleted_image(app: Any) -> None:
     assert stranger.request("GET", f"/v2/images/{golden}").status == 404
 
 
+@pytest.mark.integration
 def test_nobody_takes_the_id_of_an_image_while_it_is_deleted(app: Any) -> None:
     owner, stranger = ImageClient(app, "pdemo"), ImageClient(app, "pother")
     for _ in range(20):

@@ -2,18 +2,16 @@
 
 import os
 from collections.abc import Callable
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from unittest import mock
 
 import requests
 
-from kilonova.all_in_one.up_process import all_in_one
-from kilonova.http.transport import WsgiTransport
 from tests.differential.notification_logs import NovaLogs, collect_from_kilonova
 from tests.http.compute.cloud import BASE, PASSWORD
-from tests.scenario.running_cloud import settings
+from tests.scenario.running_cloud import start_cloud
 
 METADATA_SECRET = "laboratory"
 CONFIG = f"""
@@ -98,13 +96,11 @@ def _change_fault(file, body):
 @contextmanager
 def start_kilonova(directory: Path, cloud_databases=None, config=""):
     """Run Kilonova with the hosts and networks that Nova's cloud has. It opens no socket."""
-    with cloud_databases.held() if cloud_databases else nullcontext():
-        if cloud_databases:
-            cloud_databases.empty()
-        config = (cloud_databases.config if cloud_databases else "") + CONFIG + config
-        chosen = settings(directory, hosts=3, config=config)
-        with mock.patch("socket.gethostname", return_value="controller"):  # the conductor's host
-            cloud = all_in_one(replace(chosen, private_cidr="10.0.0.0/16", public_cidr="172.24.4.0/24"))
+    ranges = {"private_cidr": "10.0.0.0/16", "public_cidr": "172.24.4.0/24"}
+    with (
+        mock.patch("socket.gethostname", return_value="controller"),  # the conductor's host
+        start_cloud(directory, cloud_databases, hosts=3, config=CONFIG + config, **ranges) as cloud,
+    ):
         endpoints = _build_endpoints(
             f"{BASE}/compute",
             lab=f"{BASE}/lab",
@@ -114,11 +110,7 @@ def start_kilonova(directory: Path, cloud_databases=None, config=""):
             network=f"{BASE}/networking/v2.0",
             volume=f"{BASE}/volume/v3",
         )
-        try:
-            cloud.start(listen=False)
-            yield Cloud(WsgiTransport(cloud.app).send, endpoints, PASSWORD, poll_s=0.003)
-        finally:
-            cloud.stop()
+        yield Cloud(cloud.transport.send, endpoints, PASSWORD, poll_s=0.003)
 
 
 @contextmanager

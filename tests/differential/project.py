@@ -3,9 +3,9 @@
 import hashlib
 import hmac
 import json
-import time
 import uuid
 
+from kilonova.core import clock
 from tests.differential.cases import Request
 from tests.differential.clouds import METADATA_SECRET
 from tests.support.api_client import Response
@@ -82,7 +82,7 @@ class Project:
 
     def wait(self, read, is_done, timeout_s=TIMEOUT_S):
         """Call `read` until its result is done, and return the result. After the timeout, return the last one."""
-        deadline = time.monotonic() + timeout_s
-        while not is_done(result := read()) and time.monotonic() < deadline:
-            time.sleep(self.cloud.poll_s)
+        deadline = clock.monotonic() + timeout_s
+        while not is_done(result := read()) and clock.monotonic() < deadline:
+            clock.sleep(self.cloud.poll_s)
         return result

@@ -1,13 +1,12 @@
 """The resources that cases name, and how a session creates them."""
 
 import base64
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import partial
 
 from kilonova.compute.initial_data import FLAVORS
+from kilonova.core import clock
 from tests.differential.cases import Request
 from tests.differential.kinds import KINDS
 
@@ -111,8 +110,8 @@ def _delete_server(session):
 
 def _wait_for_next_second(session):
     """Separate two creation times, which Nova stores in whole seconds, and return a time between them."""
-    time.sleep(1.05 - time.time() % 1)
-    return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S")
+    clock.sleep(1.05 - clock.utcnow().microsecond / 1e6)
+    return clock.utcnow().strftime("%Y-%m-%dT%H:%M:%S")
 
 
 def _upload_image(session):

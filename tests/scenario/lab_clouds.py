@@ -7,21 +7,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from kilonova.clients.rest import Transport
-from tests.http.compute.cloud import BASE, ComputeClient, login
-from tests.scenario.running_cloud import IMAGE, NETWORK, RunningCloud
+from tests.http.compute.cloud import ComputeClient, login
+from tests.scenario.running_cloud import IMAGE, NETWORK, Redirected, RunningCloud
 from tests.support.waiting import wait_until
 
 LAB = "/lab"
-
-
-@dataclass(frozen=True)
-class _Redirected:
-    transport: Transport
-    url: str
-
-    def send(self, method: str, url: str, headers: Any, body: Any) -> Any:
-        return self.transport.send(method, url.replace(BASE, self.url), headers, body)
 
 
 @dataclass(frozen=True)
@@ -37,7 +27,7 @@ class LabCloudClients:
 def lab_cloud(main: RunningCloud, **options: int) -> Iterator[LabCloudClients]:
     """A lab cloud for the time of the block."""
     shown = main.admin.ok("POST", "/clouds", {"cloud": options}, service=LAB, status=201)["cloud"]
-    transport: Any = _Redirected(main.transport, shown["url"])
+    transport: Any = Redirected(main.transport, shown["url"])
     try:
         people = (
             login(transport, one, one, shown["credentials"][one]["auth"]["password"]) for one in ("admin", "demo")

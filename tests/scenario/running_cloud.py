@@ -6,23 +6,31 @@ Each scenario starts its own cloud, so it is free to break it.
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager, nullcontext
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
+from unittest import mock
 
-from kilonova.all_in_one.up_process import all_in_one
+from kilonova.all_in_one import up_process
+from kilonova.all_in_one.process_wide_objects import SharedResources
 from kilonova.clients.rest import Transport
+from kilonova.cmd.support import state_dir
+from kilonova.cmd.support.client_files import write_client_files
 from kilonova.conf.all_in_one import AllInOneSettings, Secrets
+from kilonova.conf.load import load
+from kilonova.core.concurrency import run_token
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import ServerSettings
-from kilonova.http.transport import WsgiTransport
+from kilonova.http.transport import SocketTransport, WsgiTransport
 from kilonova.wiring.process_components import Cloud
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import PASSWORD, ComputeClient, login
-from tests.support.waiting import TIMEOUT, wait_until
+from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, login
+from tests.support import fake_port, waiting
+from tests.support.waiting import TIMEOUT, is_stepping, wait_until
 
 VOLUME, NETWORK, IMAGE, PLACEMENT = "/volume/v3", "/networking/v2.0", "/image/v2", "/placement"
 SECRETS = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
@@ -42,6 +50,8 @@ class RunningCloud:
     transport: Transport
     admin: ComputeClient
     demo: ComputeClient
+
+    settle, advance, run = map(staticmethod, (waiting.settle, waiting.advance, waiting.run))
 
     def log(self, request_id: str = "") -> list[str]:
         """Lines of the log so far, those of one request when it is named."""
@@ -106,31 +116,67 @@ def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str =
 
 @contextmanager
 def start_cloud(
-    directory: Path,
-    cloud_databases: CloudDatabases | None = None,
-    *,
-    hosts: int = 2,
-    port: int = 8774,
-    config: str = "",
+    directory: Path, cloud_databases: CloudDatabases | None = None, *, config: str = "", listen: bool = False, **changes
 ) -> Iterator[RunningCloud]:
-    """Run a cloud without a socket for the duration of the context.
+    """Run the cloud of `kilonova up` during the block: stepped or with threads, as the test is.
 
-    places: its databases; by default SQLite files in the directory. If the directory does not exist yet, the cloud is
-    new and the databases are emptied.
+    cloud_databases: by default SQLite files in the directory. They are emptied unless the directory exists.
+    listen: serve a port, which commands find through the state directory. In a stepped test it is no real one.
+    changes: other values for its AllInOneSettings.
     """
-    with cloud_databases.held() if cloud_databases is not None else nullcontext():
-        if cloud_databases is not None and not directory.exists():
-            cloud_databases.empty()
-        config = (cloud_databases.config if cloud_databases is not None else "") + config
-        cloud = all_in_one(settings(directory, hosts=hosts, port=port, config=config))
-        try:
-            cloud.start(listen=False)
-            transport = WsgiTransport(cloud.app)
-            people = login(transport, "admin", "admin"), login(transport, "demo", "demo")
-            yield RunningCloud(cloud, directory, transport, *people)
-        finally:
-            cloud.stop()
-            _flush_log()  # as the exit of a process does
+    with ExitStack() as stack:
+        if cloud_databases is not None:
+            stack.enter_context(cloud_databases.held())
+            config = cloud_databases.config + config
+            if not directory.exists():
+                cloud_databases.empty()
+        if listen:
+            changes.setdefault("port", fake_port.choose_port())
+            held = stack.enter_context(state_dir.acquire(directory))
+        chosen = replace(settings(directory, config=config), **changes)
+        with nullcontext() if "policy" in config else mock.patch.object(up_process, "SharedResources", _Resources):
+            cloud = up_process.all_in_one(chosen)
+        if cloud.only_files and not is_stepping() and not run_token.is_enabled():
+            run_token.enable_if_gil()
+            stack.callback(run_token.disable)
+        stack.callback(_flush_log)  # as the exit of a process does
+        stack.callback(cloud.stop)
+        cloud.start(listen=listen and not is_stepping())
+        transport = WsgiTransport(cloud.app)
+        if listen:
+            if is_stepping():
+                stack.enter_context(fake_port.serve(create_remote_transport(cloud, "127.0.0.1"), chosen.port))
+            write_client_files(directory, cloud.base_url, SECRETS)
+            held.write("secrets.json", asdict(SECRETS))
+            held.write("process.json", {"pid": os.getpid(), "url": cloud.base_url})
+            transport = Redirected(SocketTransport(), cloud.base_url)
+        yield RunningCloud(cloud, directory, transport, *(login(transport, name, name) for name in ("admin", "demo")))
+
+
+class _Resources(SharedResources):
+    """Loads the default policies once per process, because that is half of a cloud's start."""
+
+    _policies: ClassVar[dict[str, Any]] = {}
+
+    def __init__(self, conf: Any, *others: Any) -> None:
+        super().__init__(conf, *others)
+        if not any(path for file in conf.config_file for path in Path(file).parent.glob("*policy*")):
+            if not self._policies:
+                defaults = SharedResources(load(), load(application="placement"), None)
+                names = "compute_policy", "placement_policy", "scheduler_policy"
+                self._policies.update({name: getattr(defaults, name) for name in names})
+            vars(self).update(self._policies)
+
+
+@dataclass(frozen=True)
+class Redirected:
+    """A transport that sends the requests of a ComputeClient to the cloud at `url`."""
+
+    transport: Transport
+    url: str
+
+    def send(self, method: str, url: str, headers: Any, body: Any) -> Any:
+        return self.transport.send(method, url.replace(BASE, self.url), headers, body)
 
 
 def create_remote_transport(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:

@@ -19,6 +19,7 @@ from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console, token_of
 from tests.scenario.running_cloud import boot, delete, settings, wait_for_status
 
+pytestmark = pytest.mark.integration
 CONFIG = """
 [console]
 max_connections_per_token = 2
@@ -120,7 +121,6 @@ def test_a_token_has_few_connections_at_the_same_time(demo: ComputeClient, serve
         assert status(url) == 403
 
 
-@pytest.mark.integration
 def test_a_connection_ends_with_the_server(demo: ComputeClient) -> None:
     server = boot(demo)
     url = open_console(demo, server, "serial", "serial")

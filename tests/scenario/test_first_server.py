@@ -106,6 +106,7 @@ class _NoConnections:
         patch.setattr(socket.socket, "connect", connect)
 
 
+@pytest.mark.integration
 def test_one_http_thread_is_enough_because_the_cloud_never_calls_its_own_socket(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

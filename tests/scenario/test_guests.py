@@ -93,6 +93,7 @@ def test_a_guest_gets_the_config_drive_that_a_conductor_renders(
     assert (told["uuid"], told["admin_pass"]) == (server["id"], "Told-0nce")
 
 
+@pytest.mark.integration
 def test_a_delete_does_not_wait_for_a_guest_that_is_still_being_made(here, demo, monkeypatch):
     begun, release, spawned = threading.Event(), threading.Event(), threading.Event()
     spawn = SimulatedDriver.start

@@ -16,6 +16,7 @@ from tests.http.compute.cloud import ComputeClient
 from tests.scenario.running_cloud import NO_LEFTOVERS, RunningCloud, delete, flavor, image, network, start_cloud
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.integration
 VERSION = "2.96"
 
 
@@ -86,7 +87,6 @@ def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, clou
         assert "Quota exceeded for instances" in demo.refused(403, "POST", "/servers", body)
 
 
-@pytest.mark.integration
 def test_servers_spread_over_two_hundred_hosts(tmp_path: Path) -> None:
     began = time.process_time()
     with start_cloud(tmp_path / "state", hosts=200) as here:

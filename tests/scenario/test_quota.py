@@ -57,6 +57,7 @@ def send_concurrently(ask: Callable[[int], int]) -> dict[int, int]:
         return dict(Counter(pool.map(ask, range(8))))
 
 
+@pytest.mark.integration
 def test_requests_at_once_make_no_more_key_pairs_than_the_quota_allows(here: RunningCloud) -> None:
     demo, quota = here.demo.at(VERSION), f"/os-quota-sets/{here.demo.project}"
     here.admin.ok("PUT", quota, {"quota_set": {"key_pairs": 3}})
@@ -67,6 +68,7 @@ def test_requests_at_once_make_no_more_key_pairs_than_the_quota_allows(here: Run
     here.admin.ok("DELETE", quota)
 
 
+@pytest.mark.integration
 def test_requests_at_once_make_no_more_application_credentials_than_a_user_may_have(here: RunningCloud) -> None:
     path = f"/users/{here.demo.user}/application_credentials"
     assert send_concurrently(
@@ -74,6 +76,7 @@ def test_requests_at_once_make_no_more_application_credentials_than_a_user_may_h
     ) == {201: 3, 403: 5}
 
 
+@pytest.mark.integration
 def test_tags_that_are_added_at_once_are_all_kept_and_no_more_than_fifty(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     server = boot(demo, networks="none", tags=[f"t{n}" for n in range(45)])["id"]
@@ -82,6 +85,7 @@ def test_tags_that_are_added_at_once_are_all_kept_and_no_more_than_fifty(here: R
     delete(demo, server)
 
 
+@pytest.mark.integration
 def test_metadata_that_is_added_to_a_volume_at_once_is_all_kept(here: RunningCloud) -> None:
     path = f"/volumes/{volume(here.demo)}/metadata"
     assert send_concurrently(

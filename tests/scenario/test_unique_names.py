@@ -72,6 +72,7 @@ def test_other_projects_may_use_the_name_unless_the_scope_is_global(
     delete(other, *(row["id"] for row in other.get("/servers")["servers"]))
 
 
+@pytest.mark.integration
 @pytest.mark.locking
 def test_of_requests_at_once_for_one_name_one_succeeds(demo: ComputeClient) -> None:
     servers = [boot(demo, name=f"s{n}", networks="none")["id"] for n in range(4)]

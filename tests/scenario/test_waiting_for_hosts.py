@@ -12,8 +12,8 @@ from kilonova.core import clock
 from kilonova.http.server.settings import ServerSettings
 from kilonova.virt.driver import Devices
 from tests.http.compute.interfaces import attach, listed
-from tests.scenario.lab_helpers import add_fault, clear_faults, command, start_listening_cloud
-from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, boot, delete, network, volume
+from tests.scenario.lab_helpers import add_fault, clear_faults, command
+from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, boot, delete, network, start_cloud, volume
 from tests.support.waiting import wait_until
 
 Server = dict[str, Any]
@@ -22,7 +22,7 @@ NO_TIMEOUT = "[DEFAULT]\nrpc_response_timeout = 3600\n"
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_listening_cloud(tmp_path_factory.mktemp("waiting"), NO_TIMEOUT) as made:
+    with start_cloud(tmp_path_factory.mktemp("waiting"), config=NO_TIMEOUT, listen=True) as made:
         made.admin.ok("PUT", f"/quotas/{made.demo.project}", {"quota": {"port": -1}}, service=NETWORK)
         yield made
 
@@ -62,6 +62,7 @@ def test_a_driver_that_cannot_attach_devices_is_400(running: RunningCloud, serve
     assert ports(running, server) == []
 
 
+@pytest.mark.integration
 def test_a_deletion_ends_the_wait_with_409(running: RunningCloud, server: Server) -> None:
     add_fault(running, "server-hold", server=server["id"], call="interface")
     with ThreadPoolExecutor(1) as pool:
@@ -108,7 +109,9 @@ def test_more_requests_wait_than_the_server_has_threads(running: RunningCloud, s
 
 @pytest.mark.full
 def test_a_wait_ends_after_its_timeout_and_the_work_continues(tmp_path) -> None:
-    with start_listening_cloud(tmp_path, "[DEFAULT]\nrpc_response_timeout = 1\nlong_rpc_timeout = 2\n") as cloud:
+    with start_cloud(
+        tmp_path, config="[DEFAULT]\nrpc_response_timeout = 1\nlong_rpc_timeout = 2\n", listen=True
+    ) as cloud:
         server = boot(cloud.admin.at("2.37"), networks="none")
         path = f"/servers/{server['id']}"
         add_fault(cloud, "server-hold", server=server["id"])
@@ -126,7 +129,7 @@ def test_a_wait_ends_after_its_timeout_and_the_work_continues(tmp_path) -> None:
 
 @pytest.mark.full
 def test_a_reset_of_the_cloud_ends_the_wait(tmp_path) -> None:
-    with start_listening_cloud(tmp_path, NO_TIMEOUT) as cloud, ThreadPoolExecutor(1) as pool:
+    with start_cloud(tmp_path, config=NO_TIMEOUT, listen=True) as cloud, ThreadPoolExecutor(1) as pool:
         server = boot(cloud.demo.at("2.37"), networks="none")
         add_fault(cloud, "server-hold", server=server["id"])
         response = pool.submit(attach, cloud.demo, server, 503)

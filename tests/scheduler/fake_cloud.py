@@ -28,6 +28,7 @@ from kilonova.db.queries import server_groups
 from kilonova.scheduler.decision_trace import RecentTraces
 from kilonova.scheduler.service import Scheduler
 from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 
 CELL = "11111111-1111-4111-8111-111111111111"
 SMALL = FlavorSpec(id=1, flavorid="1", name="m1.small", memory_mb=2048, vcpus=1, root_gb=20)
@@ -194,11 +195,9 @@ class Cloud:
     """Databases of one cell, and hosts added to them and to the fake Placement together."""
 
     def __init__(self, directory: Path) -> None:
-        self.api = Database(f"sqlite:///{directory}/api.db")
-        self._cells = {CELL: Database(f"sqlite:///{directory}/cell.db")}
+        self.api = create_sqlite(directory / "api.db", "api")
+        self._cells = {CELL: create_sqlite(directory / "cell.db", "cell")}
         self.placement = FakePlacement()
-        api_schema.metadata.create_all(self.api._writer)
-        cell_schema.metadata.create_all(self._cells[CELL]._writer)
         with self.api.write() as connection:
             connection.execute(
                 api_schema.cell_mappings.insert().values(

@@ -12,16 +12,14 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
-from kilonova.placement.store.db_sync import prepare
-from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.scheduler.fake_cloud import Cloud
 
 
 @contextmanager
 def own_placement(directory: Path) -> Iterator[HttpPlacement]:
     """A client of a fresh Placement on SQLite."""
-    database = Database(f"sqlite:///{directory}/placement.db")
-    prepare(database)
+    database = create_sqlite(directory / "placement.db", "placement")
     app = make_app(database)
 
     def as_admin(environ: dict[str, Any], start_response: Any) -> Any:

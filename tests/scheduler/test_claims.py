@@ -59,6 +59,7 @@ def together(cloud: Cloud, number: int) -> None:
     cloud.placement.get_allocation_candidates = held  # type: ignore[method-assign]
 
 
+@pytest.mark.integration
 def test_decisions_made_at_the_same_moment_spread_over_equal_hosts(cloud: Cloud) -> None:
     names = [f"h{number:02}" for number in range(12)]
     cloud.add_hosts(*names)
@@ -70,6 +71,7 @@ def test_decisions_made_at_the_same_moment_spread_over_equal_hosts(cloud: Cloud)
     assert cloud.placement.puts == 12, "nobody was refused"
 
 
+@pytest.mark.integration
 def test_several_servers_in_each_of_several_decisions_spread_as_well(cloud: Cloud) -> None:
     cloud.add_hosts(*(f"h{number}" for number in range(8)))
     made = scheduler(cloud)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import datetime
 from unittest.mock import Mock
 
 import pytest
@@ -14,29 +13,6 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import host_states as queries
 from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_CLAIM_TTL, HostCache
 from tests.scheduler.fake_cloud import CELL, SMALL, Cloud
-
-
-class ManualClock:
-    """A clock that only the test advances."""
-
-    def __init__(self) -> None:
-        self.seconds = 0.0
-
-    def utcnow(self) -> datetime:
-        return datetime(2026, 1, 1) + timedelta(seconds=self.seconds)
-
-    def monotonic(self) -> float:
-        return self.seconds
-
-    def sleep(self, seconds: float) -> None:
-        self.seconds += seconds
-
-
-@pytest.fixture
-def hands() -> Iterator[ManualClock]:
-    made = ManualClock()
-    with clock.use(made):
-        yield made
 
 
 def reads(monkeypatch: pytest.MonkeyPatch, *names: str) -> list[str]:
@@ -61,23 +37,23 @@ LOADS = ("list_hosts", "list_hosts_changed_since", "list_hosts_by_name", "load_a
 
 
 def test_the_same_snapshot_is_handed_out_while_nothing_changes(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
     first = store.get_snapshot()
     called = reads(monkeypatch, *LOADS, "get_host_marker")
     assert store.get_snapshot() is first
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     assert store.get_snapshot() is first
     assert called == ["get_host_marker"]
 
 
-def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands: ManualClock) -> None:
+def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     first = store.get_snapshot()
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     cloud.add_hosts("b")
     store.get_snapshot()
     store.invalidate(("a",))
@@ -86,12 +62,12 @@ def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands
 
 
 def test_a_changed_row_is_read_alone_at_the_next_check(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
     store.get_snapshot()
-    hands.sleep(30)
+    fake_clock.sleep(30)
     called = reads(monkeypatch, *LOADS)
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:
@@ -99,44 +75,44 @@ def test_a_changed_row_is_read_alone_at_the_next_check(
     rows = store.get_snapshot().hosts
     assert rows[cloud.uuid_of("b")].running_vms == 7
     assert called == ["list_hosts_changed_since"]
-    assert [row.host for row in queries.list_hosts_changed_since(cloud.cell, CELL, hands.utcnow())] == ["b"]
+    assert [row.host for row in queries.list_hosts_changed_since(cloud.cell, CELL, fake_clock.utcnow())] == ["b"]
 
 
-def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: Cloud, hands: ManualClock) -> None:
+def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a", "b")
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "a").values(updated_at=datetime(2026, 6, 1)))
     store = HostCache(cloud)
     store.get_snapshot()
-    hands.sleep(30)
+    fake_clock.sleep(30)
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "b").values(running_vms=7))
         connection.execute(sa.update(table).where(table.c.host == "a").values(updated_at=datetime(2026, 6, 2)))
     assert store.get_snapshot().hosts[cloud.uuid_of("b")].running_vms == 7
 
 
-def test_a_changed_service_is_noticed_as_well(cloud: Cloud, hands: ManualClock) -> None:
+def test_a_changed_service_is_noticed_as_well(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     store.get_snapshot()
-    hands.sleep(30)
+    fake_clock.sleep(30)
     cloud.change_service("a", disabled=True, disabled_reason="why")
     row = store.get_snapshot().hosts[cloud.uuid_of("a")]
     assert (row.service_disabled, row.service_disabled_reason) == (True, "why")
 
 
-def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, hands: ManualClock) -> None:
+def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
     store.get_snapshot()
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.compute_nodes).where(cell_schema.compute_nodes.c.host == "a"))
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     assert [row.host for row in store.get_snapshot().hosts.values()] == ["b"]
 
 
-def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, hands: ManualClock) -> None:
+def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a", "b")
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.services).where(cell_schema.services.c.host == "a"))
@@ -144,7 +120,7 @@ def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, hands:
 
 
 def test_of_a_node_without_a_compute_service_is_warned_once(
-    cloud: Cloud, hands: ManualClock, caplog: pytest.LogCaptureFixture
+    cloud: Cloud, fake_clock, caplog: pytest.LogCaptureFixture
 ) -> None:
     cloud.add_hosts("a", "b")
     with cloud.cell.write() as connection:
@@ -152,13 +128,13 @@ def test_of_a_node_without_a_compute_service_is_warned_once(
     store = HostCache(cloud)
     for _ in range(3):
         store.get_snapshot()
-        hands.sleep(RELOAD_EVERY)
+        fake_clock.sleep(RELOAD_EVERY)
     said = [record.getMessage() for record in caplog.records if "No compute service" in record.getMessage()]
     assert said == ["No compute service record found for host a: its node a.example gets no servers"]
 
 
 def test_more_disk_space_than_the_rows_expect_is_warned_of(
-    cloud: Cloud, hands: ManualClock, caplog: pytest.LogCaptureFixture
+    cloud: Cloud, fake_clock, caplog: pytest.LogCaptureFixture
 ) -> None:
     cloud.add_hosts("a", local_gb=100, disk_available_least=120)
     cloud.add_hosts("b", local_gb=100, disk_available_least=100)
@@ -167,9 +143,7 @@ def test_more_disk_space_than_the_rows_expect_is_warned_of(
     assert said == ["Host a has more disk space than its database expected (120 GB > 100 GB)"]
 
 
-def test_what_is_reloaded_is_read_as_at_the_start(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     store.get_snapshot()
@@ -180,7 +154,7 @@ def test_what_is_reloaded_is_read_as_at_the_start(
 
 
 def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b", "c")
     store = HostCache(cloud)
@@ -195,9 +169,7 @@ def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
     assert called == ["list_hosts_by_name"]
 
 
-def test_all_hosts_are_read_again_when_none_is_named(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_all_hosts_are_read_again_when_none_is_named(cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     store.get_snapshot()
@@ -208,7 +180,7 @@ def test_all_hosts_are_read_again_when_none_is_named(
 
 
 def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
@@ -216,41 +188,41 @@ def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:  # a writer whose clock is wrong
         connection.execute(sa.update(table).values(running_vms=7, updated_at=datetime(2020, 1, 1)))
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     store.get_snapshot()
     called = reads(monkeypatch, *LOADS)
-    hands.sleep(RELOAD_EVERY)
+    fake_clock.sleep(RELOAD_EVERY)
     assert store.get_snapshot().hosts[cloud.uuid_of("a")].running_vms == 7
     assert called == ["list_hosts"]
 
 
-def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, hands: ManualClock) -> None:
+def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, fake_clock) -> None:
     """The old and the new row are deleted and added between two checks, so that their number stays the same."""
     cloud.add_hosts("a", "b")
     store, new = HostCache(cloud), ids.new_uuid()
     assert len(store.get_snapshot().hosts) == 2
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     with cloud.cell.write() as connection:
         table = cell_schema.compute_nodes
-        connection.execute(sa.update(table).where(table.c.host == "a").values(uuid=new, updated_at=hands.utcnow()))
+        connection.execute(sa.update(table).where(table.c.host == "a").values(uuid=new, updated_at=fake_clock.utcnow()))
     assert {row.host: uuid for uuid, row in store.get_snapshot().hosts.items()} == {"a": new, "b": cloud.uuid_of("b")}
-    hands.sleep(RELOAD_EVERY)
+    fake_clock.sleep(RELOAD_EVERY)
     assert len(store.get_snapshot().hosts) == 2
 
 
-def test_heartbeats_are_read_with_the_check(cloud: Cloud, hands: ManualClock) -> None:
+def test_heartbeats_are_read_with_the_check(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    assert store.get_snapshot().seen == {"agent": hands.utcnow()}
-    hands.sleep(20)
+    assert store.get_snapshot().seen == {"agent": fake_clock.utcnow()}
+    fake_clock.sleep(20)
     with cloud.cell.write() as connection:
-        connection.execute(sa.update(cell_schema.agents).values(last_seen_up=hands.utcnow()))
-    assert store.get_snapshot().seen == {"agent": hands.utcnow()}
+        connection.execute(sa.update(cell_schema.agents).values(last_seen_up=fake_clock.utcnow()))
+    assert store.get_snapshot().seen == {"agent": fake_clock.utcnow()}
 
 
-def test_hosts_without_a_broker_are_presumed_up_only_if_no_other_cell_has_a_broker(cloud, hands, tmp_path):
+def test_hosts_without_a_broker_are_presumed_up_only_if_no_other_cell_has_a_broker(cloud, fake_clock, tmp_path):
     (tmp_path / "other").mkdir()
-    other, uuid, before = Cloud(tmp_path / "other"), ids.new_uuid(), hands.utcnow()
+    other, uuid, before = Cloud(tmp_path / "other"), ids.new_uuid(), fake_clock.utcnow()
     cloud._cells[uuid] = other.cell
     cloud.add_hosts("a")
     store = HostCache(cloud)
@@ -258,7 +230,7 @@ def test_hosts_without_a_broker_are_presumed_up_only_if_no_other_cell_has_a_brok
     def check_after(database, statement):
         with database.write() as connection:
             connection.execute(statement)
-        hands.sleep(CHECK_EVERY)
+        fake_clock.sleep(CHECK_EVERY)
         return store.get_snapshot().seen["agent"]
 
     agents, during = cell_schema.agents, clock.after(0.5)
@@ -268,19 +240,19 @@ def test_hosts_without_a_broker_are_presumed_up_only_if_no_other_cell_has_a_brok
     second = agents.insert().values(id="second", epoch=1, version=1, last_seen_up=before)
     assert check_after(other.cell, second) == before
     assert check_after(other.cell, agents.update().values(presumed_up_at=during)) == during
-    assert check_after(other.cell, agents.update().values(last_seen_up=hands.utcnow())) == before
-    assert check_after(cloud.cell, second.values(last_seen_up=hands.utcnow())) == during  # the cell recovers
+    assert check_after(other.cell, agents.update().values(last_seen_up=fake_clock.utcnow())) == before
+    assert check_after(cloud.cell, second.values(last_seen_up=fake_clock.utcnow())) == during  # the cell recovers
     other.close()
 
 
 @pytest.mark.parametrize("change", ["add", "metadata", "host", "remove"])
-def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, hands: ManualClock, change: str) -> None:
+def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, fake_clock, change: str) -> None:
     cloud.add_hosts("a", "b")
     cloud.add_aggregate("one", ("a",), availability_zone="x")
     store = HostCache(cloud)
     before = [(row.name, row.hosts, row.metadata) for row in store.get_snapshot().aggregates.rows]
     assert before == [("one", frozenset({"a"}), {"availability_zone": "x"})]
-    hands.sleep(0.1)
+    fake_clock.sleep(0.1)
     tables = api_schema
     if change == "add":
         cloud.add_aggregate("two", ("b",))
@@ -296,7 +268,7 @@ def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, h
     assert after != before
 
 
-def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: ManualClock) -> None:
+def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     with cloud.api.write() as connection:
@@ -309,37 +281,37 @@ def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: ManualClock
     assert len(store.get_snapshot().hosts) == 1
     with cloud.api.write() as connection:
         connection.execute(sa.update(api_schema.cell_mappings).values(disabled=True))
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     assert store.get_snapshot().hosts == {}
 
 
-def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Cloud, hands: ManualClock) -> None:
+def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
     uuid = cloud.uuid_of("a")
     store = HostCache(cloud)
     store.get_snapshot()
     store.add_claims([uuid, uuid], SMALL)
     assert store.get_unreported_claims()[uuid].servers == 2
-    hands.sleep(5)
+    fake_clock.sleep(5)
     with cloud.cell.write() as connection:
         connection.execute(sa.update(cell_schema.compute_nodes).values(running_vms=2))
     store.get_snapshot()
-    hands.sleep(5)
+    fake_clock.sleep(5)
     store.add_claims([uuid], SMALL)
     assert store.get_unreported_claims()[uuid].servers == 1
-    hands.sleep(UNREPORTED_CLAIM_TTL.total_seconds() + 1)
+    fake_clock.sleep(UNREPORTED_CLAIM_TTL.total_seconds() + 1)
     store.get_snapshot()
     assert store.get_unreported_claims() == {}
 
 
 @pytest.mark.parametrize("on_demand", [False, True])
 def test_a_host_that_was_read_before_a_refresh_failed_is_in_the_next_snapshot(
-    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch, on_demand: bool
+    cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch, on_demand: bool
 ) -> None:
     store = HostCache(cloud)
     first = store.get_snapshot()
     cloud.add_hosts("a")
-    hands.sleep(CHECK_EVERY)
+    fake_clock.sleep(CHECK_EVERY)
     with monkeypatch.context() as patch:
         patch.setattr(store, "_build_snapshot", Mock(side_effect=MemoryError))
         with pytest.raises(MemoryError):

@@ -289,6 +289,7 @@ def test_a_host_whose_service_is_found_late_gets_into_the_list(tmp_path: Path) -
         assert trace.hosts[-1] == "h20"
 
 
+@pytest.mark.integration
 def test_parallel_requests_fill_the_hosts_to_the_last_place(tmp_path: Path) -> None:
     with region(tmp_path, 5) as made:
         made.place(build_request_spec(UNIT))

@@ -103,6 +103,7 @@ def test_single_servers_fill_the_last_slot_and_only_those_without_one_are_refuse
             region.cloud.close()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("policy", "rules", "expected"),
     [

@@ -70,6 +70,7 @@ def test_zones_traits_and_forbidden_traits_are_asked_of_placement(cloud: Cloud, 
     assert ask(cloud, client, build_request_spec(flavor, availability_zone="east"), ids.new_uuid()) == [["b"]]
 
 
+@pytest.mark.integration
 def test_threads_share_a_scheduler_and_a_group_is_placed_one_request_at_a_time(
     cloud: Cloud, client: HttpPlacement
 ) -> None:

@@ -22,44 +22,22 @@ from kilonova.bus.in_process import LocalBus
 from kilonova.bus.interface import Handler, NoConsumer
 from kilonova.bus.rpc_method import Call
 from kilonova.cells.cell_databases import Cells
-from kilonova.clients.accelerators import HttpAccelerators
-from kilonova.clients.baremetal import HttpBareMetal
-from kilonova.clients.identity import HttpIdentity
-from kilonova.clients.images import HttpImages
-from kilonova.clients.network import HttpNetwork
-from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient, TransportError
-from kilonova.clients.shares import HttpShares
-from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha.protection import is_resumed
 from kilonova.compute.servers import external_events
-from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.db.queries.hosts import AgentDirectory
-from kilonova.embedded.images import app as images
-from kilonova.embedded.network import app as network
-from kilonova.embedded.volumes import app as volumes
 from kilonova.http.transport import WsgiTransport
-from kilonova.placement import app as placement
-from kilonova.scheduler.resource_request import sum_resources
-from kilonova.scheduler.service import Scheduler
-from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestState
-from kilonova.workflows.action_recorder import ServerRecorder
-from kilonova.workflows.catalogue import WORKFLOWS
+from kilonova.wiring.conductor_assembly import create_conductor
 from kilonova.workflows.engine.settings import EngineSettings
 from tests.sim.hypervisors import EFFECT, Hypervisors
 from tests.sim.thread_scheduler import Process, SimulatedClock, ThreadScheduler, caller, current
 from tests.workflows.cloud import DATABASES, HOSTS, PROJECT, ROLES, TOKEN, USER, Cloud, template
-from tests.workflows.fake_cyborg import Cyborg
-from tests.workflows.fake_manila import Manila
 from tests.workflows.faulty_services import CloudSources
 from tests.workflows.temp_folders import create_fast_temp_folder
 
@@ -228,12 +206,14 @@ class SimulatedCloud(Cloud):
         self.loops: list[ReconcilerLoop] = []
         self.repaired = Counter[str]()
         self.bus = Bus(self)
-        self._open_services()
+        self._open_services(self)
+        self.net.start()
+        self.disks.start()
         self.driver = self.hypervisors = Hypervisors(
             str(self.folder / "guests.db"), hosts=HOSTS, sources=CloudSources(self)
         )
         self.driver.cloud = self
-        (self.cell1,) = (cell.uuid for cell in self._new_context().cells)
+        self._new_context()  # which finds cell1
 
     def close(self) -> None:
         self.driver.close()
@@ -262,75 +242,26 @@ class SimulatedCloud(Cloud):
         self.turns.kill(process)
 
     def _begin_api(self) -> None:
-        self.contexts["api"] = self._new_context()
+        self.contexts["api"], _ = self._new_context()
 
     def _begin_scheduler(self) -> None:
-        scheduler = Scheduler(self._new_context().cells, self.placement, SchedulerSettings())
-        decide, note = scheduler.select_destinations, scheduler.hosts_changed
-        self.bus.serve(
-            "scheduler", {"select_destinations": decide, "hosts_changed": note, "plan_moves": scheduler.plan_moves}
-        )
+        self._start_scheduler(self._new_context()[0])
 
     def _begin_agent(self) -> None:
         settings = AgentSettings(periodic_enable=False)
         Agent("agent-1", self.bus, self.driver, self.placement, settings, self.folder).start()
 
     def _begin_conductor(self, name: str) -> None:
-        api = self._new_context()
-        pool = Executor(self.turns, "workflow")
-        cache, settings = NetworkCache(api), EngineSettings(poll_s=_POLL_S)
-        conductor = Conductor(
-            api, WORKFLOWS, ServerRecorder(), me=name, pool=pool, on_events=cache.handle_events, settings=settings
-        )
-        reports = AgentReports(
-            api.cells.database(self.cell1),
-            api.cells.api,
-            self.cell1,
-            self.bus,
-            NewHostPolicy(),
-            conductor.on_heartbeat,
-            resume_guests=partial(is_resumed, api),
-        )
-        conductor.start(self.bus, reports.handlers())
-        self.loops.append(ReconcilerLoop(api))
-        self.loops[-1].start()
+        pool, settings = Executor(self.turns, "workflow"), EngineSettings(poll_s=_POLL_S)
+        conductor = create_conductor(self.conf, *self._new_context(), name, self.cell1, pool=pool, settings=settings)
+        self.loops.append(conductor.reconcilers)
+        for part in conductor.parts:
+            part.start()
 
-    def _new_context(self) -> ApiContext:
-        cells = Cells(self.files["api"], self.files.__getitem__)
-        directory = AgentDirectory(lambda: [cell.database for cell in cells], 60)
-        return ApiContext(
-            cells=cells,
-            bus=self.bus,
-            settings=self.settings,
-            images=self.images,
-            network=self.network,
-            volumes=self.volumes,
-            placement=self.placement,
-            identity=HttpIdentity(None),  # type: ignore[arg-type]
-            accelerators=self.accelerators,
-            baremetal=HttpBareMetal(None),  # type: ignore[arg-type]
-            shares=self.shares,
-            agent_of=directory.find_agent,
-            resources_of=sum_resources,
-        )
+    def _new_context(self) -> tuple[ApiContext, AgentDirectory]:
+        return self._create_context(Cells(self.files["api"], self.files.__getitem__), self.bus)
 
     # -- services ------------------------------------------------------------------------------------------------------
-
-    def _open_services(self) -> None:
-        self.net = network.make_app(self.files["network"], notifier=self)
-        self.net.start()
-        self.images = HttpImages(self._rest("images", images.make_app(self._pictures()), "/"))
-        disks = volumes.make_app(
-            self.files["volumes"], images=lambda _ctx, image: self.images.show(image), compute=self
-        )
-        disks.start()
-        self.network = HttpNetwork(self._rest("network", self.net, ""))
-        self.volumes = HttpVolumes(self._rest("volume", disks, "/v3"))
-        self.placement = HttpPlacement(self._rest("placement", placement.make_app(self.files["placement"]), ""))
-        self.cyborg = Cyborg()
-        self.accelerators = HttpAccelerators(self._rest("accelerator", self.cyborg, ""))
-        self.manila = Manila()
-        self.shares = HttpShares(self._rest("shared-file-system", self.manila, ""))
 
     def _rest(self, name: str, app: Any, path: str) -> RestClient:
         way, own = PacedTransport(self._behind(name, app), name, self), FixedToken("token")

@@ -10,12 +10,13 @@ from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.clients.fencing import FencingFailed
 from kilonova.conductor.ha.attempt import CHECK_VALID_S
-from kilonova.conductor.ha.monitor import HostMonitor
-from kilonova.conductor.ha.settings import MonitorSettings
+from kilonova.conf.overrides import Overlay
 from kilonova.core import clock, states
 from kilonova.core.errors import TryAgain, Unavailable
+from kilonova.core.metrics import OFF
 from kilonova.db.queries.hosts import assign_to_offline_agent
 from kilonova.virt.simulated.settings import SimulatedSettings, generate_host_names
+from kilonova.wiring.conductor_assembly import create_host_monitor
 from tests.sim.cloud import Bus, SimulatedCloud
 from tests.sim.hypervisors import Hypervisors
 from tests.sim.thread_scheduler import Process, current
@@ -178,7 +179,8 @@ class FailingCloud(SimulatedCloud):
 
     def _begin_conductor(self, name):
         super()._begin_conductor(name)
-        HostMonitor(self._new_context(), self.cell1, self, MonitorSettings(startup_delay=STARTUP_DELAY)).start()
+        conf = Overlay(self.conf, {"ha.startup_delay": STARTUP_DELAY})
+        create_host_monitor(conf, self._new_context()[0], self.cell1, OFF, self).start()
 
     def is_consuming(self, host):
         machine, agent = self.machines[host], self.processes.get(host)

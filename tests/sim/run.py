@@ -113,7 +113,7 @@ def _settle(cloud: SimulatedCloud, plan: Plan) -> None:
 def _reconcile(cloud: SimulatedCloud) -> None:
     """Run every reconciler until none repairs or suspects anything."""
     for loop in cloud.loops:
-        loop.stop()
+        loop.periodic.stop()
     memories = {row.name: ReconcilerState() for row in RECONCILERS}
     for _ in range(_ROUNDS):
         with preserved():

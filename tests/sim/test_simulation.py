@@ -14,6 +14,8 @@ import pytest
 
 from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
+pytestmark = pytest.mark.integration
+
 
 def run(*options: object) -> str:
     """Return the output of `python -m tests.sim`; fail the test if a seed fails."""
@@ -54,7 +56,6 @@ def test_more_seeds_of_each_kind(first):
     assert "0 of 100 seeds failed" in run("--first", first + 15, "--seeds", 100)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("seed", [40_066, 40_118])
 def test_a_resize_ends_although_its_server_is_reset_or_deleted(seed: int) -> None:
     assert "0 of 1 seeds failed" in run("--seed", seed)
@@ -65,7 +66,6 @@ def test_a_failed_detach_does_not_attach_a_volume_that_another_request_has_detac
     assert "0 of 1 seeds failed" in run("--seed", 154)
 
 
-@pytest.mark.integration
 def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() -> None:
     alone = run("--seed", 11, "--trace")
     after_others = run("--first", 10, "--seeds", 2, "--trace")
@@ -80,7 +80,6 @@ def test_the_simulation_finds_each_known_fault_that_is_put_in() -> None:
     assert "no seed finds it" not in run("--known-faults", "--seeds", "400")
 
 
-@pytest.mark.integration
 def test_no_server_runs_twice_when_hosts_fail():
     """`make host-failures` runs 1,000 seeds."""
     assert "0 of 3 seeds failed" in run("--host-failures", "--seeds", 3)

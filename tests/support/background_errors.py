@@ -13,6 +13,7 @@ import pytest
 
 from kilonova.core.concurrency import pool, threads
 from kilonova.core.errors import KilonovaError
+from tests.support.stepping import get_stepper
 
 _logged = []
 _counted = Counter()
@@ -23,7 +24,8 @@ def _is_unexpected(record):
     error = record.exc_info[1] if record.exc_info else None
     if error is None or record.levelno < logging.ERROR or not record.name.startswith("kilonova."):
         return False
-    return threading.current_thread() is not threading.main_thread() and not isinstance(error, KilonovaError)
+    is_background = threading.current_thread() is not threading.main_thread() or getattr(get_stepper(), "depth", 0)
+    return is_background and not isinstance(error, KilonovaError)
 
 
 def _take_errors():
@@ -35,18 +37,17 @@ def _take_errors():
 
 
 def pytest_configure(config):
-    """Watch the creation of log records, because a cloud replaces the log handlers when it starts."""
-    create = logging.getLogRecordFactory()
+    """Watch the loggers, because a cloud replaces the log handlers and the record factory when it starts."""
+    handle = logging.Logger.handle
 
-    def create_and_check(*arguments, **options):
-        record = create(*arguments, **options)
+    def check_and_handle(logger, record):
         if record.name and _is_unexpected(record):
             trace = "".join(traceback.format_exception(record.exc_info[1]))
             _logged.append(f"{threading.current_thread().name}: {record.getMessage()}\n{trace}")
-        return record
+        handle(logger, record)
 
-    logging.setLogRecordFactory(create_and_check)
-    config.add_cleanup(lambda: logging.setLogRecordFactory(create))
+    logging.Logger.handle = check_and_handle
+    config.add_cleanup(lambda: setattr(logging.Logger, "handle", handle))
 
 
 @pytest.hookimpl(wrapper=True)

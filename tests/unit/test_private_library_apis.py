@@ -96,6 +96,7 @@ def test_compiled_statements_have_the_same_attributes() -> None:
     assert list(state.positiontup) == state.parameter_expansion["ids"] == ["ids_1", "ids_2"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", ["read", "write"])
 def test_pymysql_takes_timeouts_and_socket_from_its_attributes(kind: str) -> None:
     """They are used in kilonova/sql/watchdog.py."""
@@ -140,6 +141,7 @@ def test_the_listener_of_oslo_messaging_keeps_the_messages_that_it_has_taken() -
     assert base.PollStyleListenerAdapter(listener, 1, None)._poll_style_listener.incoming == []
 
 
+@pytest.mark.integration
 def test_the_http_protocol_of_uvicorn_has_what_we_override_and_none_of_our_own_names() -> None:
     """It is the base class in kilonova/http/server/connections.py."""
     from uvicorn import Config

@@ -58,6 +58,7 @@ def test_a_record_is_what_the_code_of_its_release_gives(release, tmp_path):
     }
 
 
+@pytest.mark.integration
 def test_a_missing_commit_is_reported_with_the_remedy(tmp_path):
     with pytest.raises(Failure, match=r"git does not have 0000000\. Use a full clone"):
         export("0000000", tmp_path)

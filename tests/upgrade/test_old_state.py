@@ -29,6 +29,7 @@ from tests.upgrade.keep import SNAPSHOT, seen, up
 from tests.upgrade.released_state import unpack
 from tools.released import RELEASES, release_names
 
+pytestmark = pytest.mark.integration
 WITH_ALL_FILES = [name for name in release_names() if name != "66f92a6"]
 """66f92a6 had no backups, snapshots, recordings of calls, or moves of servers."""
 OUTCOMES = {
@@ -202,7 +203,6 @@ def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, c
     assert re.search(r"both runs placed [1-9]\d* of", capsys.readouterr().out)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("release", WITH_ALL_FILES)
 def test_a_backup_is_restored(release, tmp_path):
     expected, state = unpack(release, tmp_path), tmp_path / "restored"

@@ -57,8 +57,6 @@ def restore(cloud: Cloud, saved: Checkpoint, change: Change | None = None) -> No
     """Kill the cloud's process, restore a checkpoint, restart the process and run pending workflows to the end.
 
     change: a modification to apply to the steps of all workflows.
-
-    change: for the steps of all workflows.
     """
     cloud.stop_agent()
     for name, source in saved.databases.items():
@@ -75,7 +73,7 @@ def restore(cloud: Cloud, saved: Checkpoint, change: Change | None = None) -> No
         cloud.network.plugged = set(saved.plugged)
     cloud.own_volumes, cloud.failing_spawns = saved.own_volumes, saved.failing_spawns
     cloud.away, cloud.faults, cloud.change = set(), Faults(), change
-    cloud.cloud_databases.service.api.snapshots._view = None  # what Placement has in memory of its database
+    cloud.placement_app.service.api.snapshots._view = None  # what Placement has in memory of its database
     cloud.kill(whole=True)
     if saved.agent:
         cloud.start_agent()

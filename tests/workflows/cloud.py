@@ -1,7 +1,7 @@
 """A single-threaded cloud for crash tests: the real components, on SQLite files copied from a template.
 
 Placement, network, volumes and images are the embedded services behind their real clients. The agent, simulated driver,
-scheduler, conductor and use cases are those of the all-in-one. The clock jumps, casts run on demand, and a kill
+scheduler and conductor are assembled as in every deployment. The clock jumps, casts run on demand, and a kill
 discards the in-memory state. Every external side effect is counted by `Faults` as a possible crash point.
 """
 
@@ -10,10 +10,9 @@ from __future__ import annotations
 import shutil
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from contextvars import copy_context
-from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -21,26 +20,18 @@ from typing import Any
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.in_process import LocalBus
+from kilonova.bus.notifications import Notifications
 from kilonova.cells.cell_databases import Cells
-from kilonova.clients.accelerators import HttpAccelerators
-from kilonova.clients.baremetal import HttpBareMetal
-from kilonova.clients.identity import HttpIdentity
-from kilonova.clients.images import HttpImages
-from kilonova.clients.network import HttpNetwork
-from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.clients.shares import HttpShares
-from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.initial_data import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers import external_events
-from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
-from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
-from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.conductor.reconcilers.network_cache import NetworkCache
 from kilonova.conductor.service import Conductor
+from kilonova.conf.load import load
+from kilonova.conf.overrides import Overlay
 from kilonova.core import clock, ids
+from kilonova.core.concurrency import runtime
 from kilonova.core.context import Context, preserved, service_context
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
@@ -51,20 +42,21 @@ from kilonova.embedded.network import app as network
 from kilonova.embedded.network.topology import bootstrap as bootstrap_network
 from kilonova.embedded.volumes import app as volumes
 from kilonova.embedded.volumes import server_events
-from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
 from kilonova.placement.store.db_sync import prepare as prepare_placement
-from kilonova.scheduler.resource_request import sum_resources
-from kilonova.scheduler.service import Scheduler
-from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.sql.engine import Database
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import GuestState
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.settings import SimulatedSettings
-from kilonova.workflows.action_recorder import ServerRecorder
+from kilonova.wiring.api_context import create_api_context
+from kilonova.wiring.conductor_assembly import create_conductor
+from kilonova.wiring.process_components import build_clients
+from kilonova.wiring.scheduler_assembly import create_scheduler
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
+from tests.support.clock import AdjustableClock
+from tests.support.stepper import Stepper
 from tests.workflows.fake_auth import SERVICE, wrap_with_fake_auth
 from tests.workflows.fake_cyborg import Cyborg
 from tests.workflows.fake_manila import Manila
@@ -79,9 +71,9 @@ from tests.workflows.faulty_services import (
 )
 from tests.workflows.harness import (
     Change,
+    Crash,
     Faults,
     FaultyDatabase,
-    JumpingClock,
     ManualPool,
     ManualTimers,
     _changed,
@@ -99,18 +91,6 @@ TOKEN, ROLES = "the-token-of-the-user", ["member", "reader"]
 QUOTAS = {**ComputeSettings().quotas, "instances": -1, "cores": -1, "ram": -1}
 
 
-class TickingClock(JumpingClock):
-    """A jumping clock that starts at the real time and never returns the same timestamp twice."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._start = datetime.now(UTC).replace(tzinfo=None)
-
-    def utcnow(self) -> Any:
-        self.seconds += 1e-6
-        return super().utcnow()
-
-
 @dataclass
 class Process:
     """The in-memory state of the cloud's process, which a kill discards."""
@@ -119,7 +99,6 @@ class Process:
     bus: LocalBus
     api: ApiContext
     directory: AgentDirectory
-    scheduler: Scheduler
     agent: Agent | None = None
     conductor: Conductor | None = None
     timers: ManualTimers | None = None
@@ -132,7 +111,6 @@ class Cloud:
     folder: Path
     settings: ComputeSettings = field(default_factory=lambda: ComputeSettings(quotas=QUOTAS, shelved_offload_time=-1))
     slow_plug: bool = False
-    max_attempts: int = 3
     faults: Faults = field(default_factory=Faults)
     change: Change | None = None
     away: set[str] = field(default_factory=set)
@@ -150,11 +128,13 @@ class Cloud:
     number: int = 0
     hosts: SimulatedSettings = field(default_factory=SimulatedSettings)
     agent_settings: AgentSettings = field(default_factory=lambda: AgentSettings(periodic_enable=False))
-    scheduler_options: dict[str, Any] = field(default_factory=dict)
+    options: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.clock = TickingClock()
-        self._clock_before = clock.install(self.clock)
+        self.clock = AdjustableClock(clock.utcnow(), tick=1e-6)
+        self._installed = ExitStack()
+        self._installed.callback(clock.install, clock.install(self.clock))
+        self._installed.enter_context(runtime.use(Stepper(self.clock)))  # never stepped: tests choose each periodic run
         self.context = Context(user_id=USER, project_id=PROJECT, roles=ROLES, auth_token=TOKEN, overwrite=False)
         self.users = {TOKEN: self.context}
         self.files = {name: Database(f"sqlite:///{self.folder}/{name}.db", pool_size=2) for name in DATABASES}
@@ -170,31 +150,43 @@ class Cloud:
         self.stop_agent()
         for database in self.files.values():
             database.dispose()
-        clock.install(self._clock_before)
+        self._installed.close()
 
     # -- parts ---------------------------------------------------------------------------------------------------------
 
-    def _open_services(self) -> None:
-        # events are taken from the outboxes by `pump`, so their notifier is never called
-        nobody: Any = object()
-        self.net = network.make_app(self.files["network"], notifier=nobody)
-        self.images = HttpImages(self._rest("images", images.make_app(self._pictures()), "/"))
+    def _open_services(self, compute: Any = None) -> None:
+        compute = compute or ComputeForVolumes(self)  # which gets no events: `pump` takes them from the outboxes
+        self.net = network.make_app(self.files["network"], notifier=compute)
         self.disks = volumes.make_app(
-            self.files["volumes"],
-            images=lambda _ctx, image: self.images.show(image),
-            compute=ComputeForVolumes(self),
+            self.files["volumes"], images=lambda _ctx, image: self.images.show(image), compute=compute
         )
-        self.network: HttpNetwork = HttpNetwork(self._rest("network", self.net, ""))
+        self.placement_app, self.cyborg, self.manila = placement.make_app(self.files["placement"]), Cyborg(), Manila()
+        rest = {
+            "glance": self._rest("images", images.make_app(self._pictures()), "/"),
+            "neutron": self._rest("network", self.net, ""),
+            "cinder": self._rest("volume", self.disks, "/v3"),
+            "placement": self._rest("placement", self.placement_app, ""),
+            "cyborg": self._rest("accelerator", self.cyborg, ""),
+            "manila": self._rest("shared-file-system", self.manila, ""),
+        }
+        self.clients = build_clients(rest.get)
         if self.slow_plug:
-            self.network = SlowNetwork(self._rest("network", self.net, ""))
-            self.network.plugged = set()
-        self.volumes = HttpVolumes(self._rest("volume", self.disks, "/v3"))
-        self.cloud_databases = placement.make_app(self.files["placement"])
-        self.placement = HttpPlacement(self._rest("placement", self.cloud_databases, ""))
-        self.cyborg = Cyborg()
-        self.accelerators = HttpAccelerators(self._rest("accelerator", self.cyborg, ""))
-        self.manila = Manila()
-        self.shares = HttpShares(self._rest("shared-file-system", self.manila, ""))
+            self.clients = replace(self.clients, network=SlowNetwork(rest["neutron"]))
+            self.clients.network.plugged = set()
+        for name in ("images", "network", "volumes", "placement", "accelerators", "shares"):
+            setattr(self, name, getattr(self.clients, name))
+
+    @property
+    def conf(self) -> Overlay:
+        return Overlay(_load_defaults(), self.options)
+
+    def _create_context(self, cells: Cells, bus: LocalBus) -> tuple[ApiContext, AgentDirectory]:
+        (self.cell1,) = (cell.uuid for cell in cells)
+        return create_api_context(self.settings, cells, bus, self.clients, Notifications(None), self.password_keys)
+
+    def _start_scheduler(self, api: ApiContext) -> None:
+        for part in create_scheduler(self.conf, api.cells, api.bus, self.clients, api.notifications, "scheduler").parts:
+            part.start()
 
     def _pictures(self) -> Any:
         return images.make_context(self.files["images"], self.folder / "pictures")
@@ -209,38 +201,9 @@ class Cloud:
     def _process(self) -> Process:
         pool = ManualPool()
         bus = LossyBus(pool, self)
-        cells = Cells(self._faulty("api"), self._faulty)  # type: ignore[arg-type]
-        directory = AgentDirectory(lambda: [cell.database for cell in cells], 60)
-        api = ApiContext(
-            cells=cells,
-            bus=bus,
-            settings=self.settings,
-            images=self.images,
-            network=self.network,
-            volumes=self.volumes,
-            placement=self.placement,
-            identity=HttpIdentity(None),  # type: ignore[arg-type]
-            accelerators=self.accelerators,
-            baremetal=HttpBareMetal(None),  # type: ignore[arg-type]
-            shares=self.shares,
-            agent_of=directory.find_agent,
-            resources_of=sum_resources,
-            passwords=PasswordCipher(self.password_keys),
-        )
-        scheduler = Scheduler(
-            cells, self.placement, SchedulerSettings(max_attempts=self.max_attempts, **self.scheduler_options)
-        )
-        bus.serve(
-            "scheduler",
-            {
-                "select_destinations": scheduler.select_destinations,
-                "plan_moves": scheduler.plan_moves,
-                "plan_rebalance": scheduler.plan_rebalance,
-                "hosts_changed": scheduler.hosts_changed,
-            },
-        )
-        (self.cell1,) = (cell.uuid for cell in cells)
-        return Process(pool, bus, api, directory, scheduler)
+        api, directory = self._create_context(Cells(self._faulty("api"), self._faulty), bus)
+        self._start_scheduler(api)
+        return Process(pool, bus, api, directory)
 
     def _faulty(self, name: str) -> FaultyDatabase:
         return _CloudFaultyDatabase(self.files[name], self)
@@ -250,15 +213,19 @@ class Cloud:
         driver = FaultyDriver(str(self.folder / "guests.db"), HOSTS, self.hosts, sources=CloudSources(self))
         driver.cloud = self
         self.driver = driver
-        agent = Agent("agent-1", self.process.bus, driver, self.placement, self.agent_settings, self.folder)
+        self._agent_work = Stepper(self.clock)
+        with runtime.use(self._agent_work):
+            agent = Agent("agent-1", self.process.bus, driver, self.placement, self.agent_settings, self.folder)
         agent._state.store_result = wrap_with_agent_kill(self, agent._state.store_result)  # type: ignore[method-assign]
-        agent._stop_serving = self.process.bus.serve("agent", agent.handlers(), address="agent-1")
+        agent.start()
         self.process.agent = agent
 
     def stop_agent(self) -> None:
         """Kill the agent; its guests keep running."""
         agent, self.process.agent = self.process.agent, None
         if agent is not None:
+            self._agent_work.loops.clear()
+            runtime.get().loops.clear()
             agent._stop_accepting()
             agent._state.close()
             self.driver.close()
@@ -277,28 +244,11 @@ class Cloud:
         p = self.process
         workflows: Sequence[Workflow] = [_changed(one, self.change) if self.change else one for one in WORKFLOWS]
         p.timers = ManualTimers(self.clock)
-        p.conductor = Conductor(
-            p.api,
-            workflows,
-            ServerRecorder(),
-            me=me,
-            pool=p.pool,
-            timers=p.timers,
-            on_events=NetworkCache(p.api).handle_events,
+        conductor = create_conductor(
+            self.conf, p.api, p.directory, me, self.cell1, workflows=workflows, pool=p.pool, timers=p.timers
         )
-        self.rounds = ReconcilerLoop(p.api)
-        reports = AgentReports(
-            p.api.cells.database(self.cell1),
-            p.api.cells.api,
-            self.cell1,
-            p.bus,
-            NewHostPolicy(),
-            p.conductor.on_heartbeat,
-            p.directory,
-        )
-        p.conductor._stop_serving = p.bus.serve(
-            "conductor", {**p.conductor.handlers(), **reports.handlers()}, address=me
-        )
+        p.conductor, self.rounds = conductor.service, conductor.reconcilers
+        p.conductor.serve(p.bus, conductor.handlers)
         self.recovered = False
 
     # -- death ---------------------------------------------------------------------------------------------------------
@@ -342,8 +292,6 @@ class Cloud:
 
     def run(self, *, whole: bool = True, until: Callable[[], bool] | None = None, most: int = 4000) -> None:
         """Run until all workflows finish or `until` is true, restarting after any crash that `faults` injects."""
-        from tests.workflows.harness import Crash
-
         for _ in range(most):
             try:
                 if until is not None and until():
@@ -397,7 +345,7 @@ class Cloud:
     def beat(self) -> None:
         """Run the agent's periodic tasks that are due."""
         if self.process.agent is not None:
-            self.process.agent._periodic.run_due()
+            self._agent_work.settle()
 
     def pump(self) -> bool:
         """Deliver the other services' pending events unless `hold_events` is set; return whether any were sent."""
@@ -439,6 +387,11 @@ class _CloudFaultyDatabase(FaultyDatabase):
 
 
 @cache
+def _load_defaults() -> Any:
+    return load([], {"host": "controller", "scheduler.discover_hosts_in_cells_interval": 60}, warn=False)
+
+
+@cache
 def template() -> Path:
     """Return a folder with the databases of a cloud whose hosts are all registered; built once per process."""
     return copy_context().run(_build_template)
@@ -452,7 +405,6 @@ def _build_template() -> Path:
     prepare(files["api"], api_schema.metadata, "kilonova.db.migrations.api")
     for name in ("cell0", "cell1"):
         prepare(files[name], cell_schema.metadata, "kilonova.db.migrations.cell")
-    cell1 = bootstrap_cells(files["api"], "cell0", "cell1", "local:///")
     bootstrap_flavors(files["api"])
     bootstrap_images(images.make_context(files["images"], folder / "pictures"), owner=PROJECT)
     bootstrap_network(
@@ -464,21 +416,9 @@ def _build_template() -> Path:
     )
     volumes.make_app(files["volumes"], images=lambda _ctx, _image: {})
     prepare_placement(files["placement"])
-    way = WsgiTransport(wrap_with_fake_auth(placement.make_app(files["placement"]), ""))
-    client = HttpPlacement(RestClient("placement", "http://placement", way, FixedToken("token")))
-    bus = LocalBus()
-    directory = AgentDirectory(lambda: [files["cell1"]], 60)
-    reports = AgentReports(files["cell1"], files["api"], cell1, bus, NewHostPolicy(), lambda *_: None, directory)
-    bus.serve("conductor", reports.handlers())
-    driver = SimulatedDriver(str(folder / "guests.db"), hosts=HOSTS)
-    agent = Agent("agent-1", bus, driver, client, AgentSettings(periodic_enable=False), folder)
-    agent.start()
-    assert agent.wait_ready(30)
-    agent.stop()
-    driver.close()
-    bus.close()
     for database in files.values():
         database.dispose()
+    Cloud(folder).close()
     return folder
 
 

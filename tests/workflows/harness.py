@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
 
@@ -39,6 +39,7 @@ from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Alternates, Done, Step, Workflow
 from kilonova.workflows.engine.timers import Timer, TimerHeap
+from tests.support.clock import AdjustableClock
 
 When = Literal["before", "after", "effect"]
 
@@ -145,27 +146,10 @@ class ManualPool:
         return count > 0
 
 
-class JumpingClock:
-    """A fake clock that advances only when a test or `sleep` moves it."""
-
-    def __init__(self) -> None:
-        self.seconds = 0.0
-        self._start = datetime(2026, 1, 1)
-
-    def utcnow(self) -> datetime:
-        return self._start + timedelta(seconds=self.seconds)
-
-    def monotonic(self) -> float:
-        return self.seconds
-
-    def sleep(self, seconds: float) -> None:
-        self.seconds += seconds
-
-
 class ManualTimers:
     """Timers that fire when the clock is made to jump."""
 
-    def __init__(self, jumping: JumpingClock) -> None:
+    def __init__(self, jumping: AdjustableClock) -> None:
         self._heap, self._clock = TimerHeap(), jumping
 
     def after(self, seconds: float, function: Callable[..., object], *arguments: Any) -> Timer:
@@ -217,7 +201,7 @@ Change = Callable[[Step], Step]
 class ConductorRunner:
     """Runs the workflows of a setup to completion, starting a new conductor after each crash."""
 
-    def __init__(self, stage: WorkflowSetup, jumping: JumpingClock, change: Change | None = None) -> None:
+    def __init__(self, stage: WorkflowSetup, jumping: AdjustableClock, change: Change | None = None) -> None:
         self.stage, self._clock, self._number = stage, jumping, 0
         self._workflows = [_changed(workflow, change) for workflow in stage.workflows] if change else stage.workflows
         self._stop: Callable[[], None] = lambda: None
@@ -228,7 +212,7 @@ class ConductorRunner:
         self._stop()
         self.stage.pool.tasks.clear()
         self.timers = ManualTimers(self._clock)
-        self.engine = Engine(
+        conductor = Conductor(
             self.stage.api,
             self._workflows,
             self.stage.recorder,
@@ -237,8 +221,8 @@ class ConductorRunner:
             timers=self.timers,
             settings=self.stage.settings,
         )
-        handlers = Conductor.handlers(_ConductorStub(self.engine))  # type: ignore[arg-type]
-        self._stop = self.stage.bus.serve("conductor", handlers, address=me)
+        self.engine = conductor.engine
+        self._stop = self.stage.bus.serve("conductor", conductor.handlers(), address=me)
 
     def crash(self, *, same_id: bool) -> None:
         """Kill the conductor, and start another: with its id, or with another one after its lease is over."""
@@ -275,18 +259,6 @@ class ConductorRunner:
         return False
 
 
-class _ConductorStub:
-    """A conductor stub with only the attributes that `Conductor.handlers` needs."""
-
-    _told = None
-
-    def __init__(self, engine: Engine) -> None:
-        self.engine = engine
-        self._wake_workflow = lambda ctx, request: Conductor._wake_workflow(self, ctx, request)  # type: ignore[arg-type]
-        self._deliver_events = lambda ctx, r: Conductor._deliver_events(self, ctx, r)  # type: ignore[arg-type]
-        self._deliver_report = lambda ctx, r: Conductor._deliver_report(self, ctx, r)  # type: ignore[arg-type]
-
-
 def live_rows(api: Any) -> list[tuple[str, str]]:
     """Return (id, state) of every unfinished workflow, including held ones."""
     found = []
@@ -320,9 +292,9 @@ def end_holds(database: Any, tables: journal_statements.JournalTables) -> bool:
 
 
 @contextmanager
-def jumping_clock() -> Iterator[JumpingClock]:
+def jumping_clock() -> Iterator[AdjustableClock]:
     """Take time from a clock that jumps, in this thread only: threads of earlier tests may still be ending."""
-    jumping = JumpingClock()
+    jumping = AdjustableClock(datetime(2026, 1, 1))
     with clock.use(jumping):
         yield jumping
 

@@ -39,12 +39,9 @@ def on_host(cloud: Cloud, count: int = 1, host: str = HOST, **values: Any) -> li
 
 
 def set_enabled(cloud: Cloud, *, enabled: bool) -> None:
-    """Enable or disable HOST, and wait for the agent thread that updates Placement, which scenarios ignore."""
+    """Enable or disable HOST."""
     services.set_status(cloud.api, *services.get_by_host(cloud.api, HOST, COMPUTE), enabled=enabled)
     cloud.run()
-    assert cloud.process.agent is not None
-    for thread in list(cloud.process.agent._tracker._threads):
-        thread.join()
 
 
 def disabled_host(cloud: Cloud) -> str:

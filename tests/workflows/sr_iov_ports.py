@@ -17,7 +17,7 @@ DEVICE_SPEC = (
 OPTIONS = {
     "hosts": SimulatedSettings(hardware=Hardware(devices=(("nic", 2), ("switchdev", 1), ("vdpa", 1), ("gpu", 1)))),
     "agent_settings": AgentSettings(periodic_enable=False, device_spec=parse_specs(DEVICE_SPEC)),
-    "scheduler_options": {"enabled_filters": ("ComputeFilter", "PciPassthroughFilter")},
+    "options": {"filter_scheduler.enabled_filters": ("ComputeFilter", "PciPassthroughFilter")},
 }
 """The options of the cloud."""
 

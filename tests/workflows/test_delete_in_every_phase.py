@@ -52,9 +52,9 @@ def test_a_request_cancelled_between_schedule_and_hand_over_releases_its_allocat
     (uuid,) = boot(cloud)
     claimed = Interruption(1, "effect", lambda: remove(cloud, uuid))
     run_scenario(cloud, lambda _cloud: None, faults=claimed, expect=nothing)
-    assert cloud.calls[-2:] == [
+    assert cloud.calls[-3:] == [
         f"placement PUT http://placement/allocations/{uuid}",
-        f"placement DELETE http://placement/allocations/{uuid}",
+        *2 * [f"placement DELETE http://placement/allocations/{uuid}"],  # by the scheduler and by the workflow
     ]
     assert build_requests.get_mapping(cloud.api.cells.api, uuid) is None
     assert cloud.spawns == []

@@ -18,10 +18,10 @@ from kilonova.core import clock
 from kilonova.db.queries.workflows import journal_statements
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
+from tests.support.clock import AdjustableClock
 from tests.workflows.harness import (
     Crash,
     Faults,
-    JumpingClock,
     ManualPool,
     ManualTimers,
     _ConductorStub,
@@ -41,7 +41,7 @@ RARELY = st.integers(0, 4).map(lambda n: n == 4)
 class Process:
     """The in-memory state of one conductor process, which a kill discards."""
 
-    def __init__(self, api: Any, me: str, jumping: JumpingClock) -> None:
+    def __init__(self, api: Any, me: str, jumping: AdjustableClock) -> None:
         self.me, self.pool, self.timers = me, ManualPool(), ManualTimers(jumping)
         self.engine = Engine(api, [toy()], NullRecorder(), me=me, pool=self.pool, timers=self.timers)
         handlers = Conductor.handlers(_ConductorStub(self.engine))  # type: ignore[arg-type]
@@ -54,7 +54,7 @@ class Interleavings(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.folder = Path(tempfile.mkdtemp())
-        self.jumping = JumpingClock()
+        self.jumping = AdjustableClock()
         self.before = clock.install(self.jumping)
         self.faults = Faults()
         self.processes: list[Process] = []

@@ -46,7 +46,7 @@ def fail_first(cloud: Cloud, count: int) -> None:
 
 
 def test_of_two_servers_that_need_the_same_alternate_one_is_in_error_and_says_why(clouds: Callable[..., Cloud]) -> None:
-    cloud = clouds(max_attempts=2)
+    cloud = clouds(options={"scheduler.max_attempts": 2})
     fail_first(cloud, 2)
     of = server_group(cloud)
     alive = run_scenario(cloud, lambda cloud: boot(cloud, 2, hints={"group": [of]}))

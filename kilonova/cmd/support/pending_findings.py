@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import threading
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import api_clients
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_url_segment
 from kilonova.core.humanize import format_list
@@ -25,11 +24,15 @@ def collect(client: RestClient, timeout: float) -> tuple[list[dict[str, Any]], s
     """
     findings: list[dict[str, Any]] = []
     errors: dict[str, str] = {}
-    cancelled = threading.Event()
-    thread = threads.start("findings", partial(_run_reconcilers, client, findings, errors, cancelled))
-    thread.join(min(timeout, threading.TIMEOUT_MAX))
-    cancelled.set()
-    if thread.is_alive():
+    cancelled, done = threading.Event(), threading.Event()
+
+    def run() -> None:
+        _run_reconcilers(client, findings, errors, cancelled)
+        done.set()
+
+    runtime.start("findings", run)
+    if not runtime.get().wait(done, min(timeout, threading.TIMEOUT_MAX)):
+        cancelled.set()
         return findings[:], f"No conductor has finished within {timeout:g} seconds (--findings-timeout)."
     if names := list(filter(None, errors)):
         return findings, f"These could not finish: {format_list(names)}. {errors[names[0]]}"

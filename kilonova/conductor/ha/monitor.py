@@ -18,9 +18,9 @@ from kilonova.conductor.ha import metrics
 from kilonova.conductor.ha.attempt import RECOVERED, RETURNED, SWITCHED_OFF, Attempt, Verdict
 from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.ha.silence import Silence
-from kilonova.conductor.periodic_job import PeriodicJob
 from kilonova.core import clock, ids
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.metrics import OFF, Meters
 from kilonova.db.queries import host_recoveries
 from kilonova.db.queries.host_recoveries import ENDED, OPEN, PENDING, Event, Heartbeat, Recovery
@@ -33,7 +33,7 @@ _IDLE_INTERVALS: Final = 5  # between readings while no host has a mode
 _MAX_ATTEMPTS: Final = 32
 
 
-class HostMonitor(PeriodicJob):
+class HostMonitor:
     """A conductor's thread that detects the failed hosts of one cell."""
 
     def __init__(
@@ -46,7 +46,7 @@ class HostMonitor(PeriodicJob):
         self._attempts: dict[str, Attempt] = {}  # by recovery
         for result in ("off", "failed"):  # so that the first attempt shows as an increase
             meters.record(metrics.FENCE_ATTEMPTS, 0, result)
-        super().__init__("host-monitor", self.check, settings.interval)
+        self.periodic = PeriodicTasks([Task("host-monitor", settings.interval, self.check)], log_failure)
 
     def check(self) -> None:
         """Read the heartbeats once, and advance each recovery whose host is not fenced yet."""
@@ -65,7 +65,7 @@ class HostMonitor(PeriodicJob):
             is_used = bool(all_modes.hosts or current)
             self._silence = self._silence.advance(host_recoveries.list_heartbeats(connection) if is_used else ())
         if not is_used:
-            self._idle_until = clock.monotonic() + _IDLE_INTERVALS * self._interval
+            self._idle_until = clock.monotonic() + _IDLE_INTERVALS * self._settings.interval
         counts = Counter(recovery.status for recovery in current)
         for status in (*OPEN, *ENDED):
             self._meters.record(metrics.RECOVERIES, counts[status], status)
@@ -96,7 +96,7 @@ class HostMonitor(PeriodicJob):
         if attempt is not None:
             if attempt.recovery.owner == recovery.owner:
                 self._change(recovery, owner=recovery.owner)
-        elif recovery.owner is not None and idle_s < _LEASE_INTERVALS * self._interval:
+        elif recovery.owner is not None and idle_s < _LEASE_INTERVALS * self._settings.interval:
             return
         elif heartbeat is None:
             self._change(recovery, ("cancelled", "The host was deleted, or has no agent."))
@@ -137,7 +137,7 @@ class HostMonitor(PeriodicJob):
             )
             self._attempts[recovery.uuid] = attempt
             try:
-                threads.start("fencing", partial(self._run_attempt, attempt))
+                runtime.start("fencing", partial(self._run_attempt, attempt))
             except RuntimeError:
                 del self._attempts[recovery.uuid]
                 raise

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
 from kilonova.core import clock
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import run_token, runtime
 
 LOG = logging.getLogger(__name__)
 
@@ -48,18 +48,20 @@ class BackgroundQueue(Generic[T]):
         self._name, self._work, self._on_stop, self._drop_warning = name, work, on_stop, drop_warning
         self._max_queued, self._batch_size, self._pause = max_queued, batch_size, pause
         self._queue: deque[T] = deque()
-        self._changed = threading.Condition()
-        self._stopping = False
-        self._thread: threading.Thread | None = None
+        self._lock = threading.Lock()
+        self._stopping = self._idle = False
+        self._loop = runtime.get().create_loop(name, self._process_batch)
         self._warned_at, self._unreported = float("-inf"), 0
         self.dropped = self.done = 0
 
     def add(self, item: T) -> bool:
         """Queue an item, or drop it and return False when the queue is full. Does not block or raise."""
-        with self._changed:
+        with self._lock:
             if len(self._queue) < self._max_queued and not self._stopping:
                 self._queue.append(item)
-                self._changed.notify()
+                if self._idle:  # otherwise a wake-up would shorten the pause
+                    self._idle = False
+                    self._loop.wake()
                 return True
             self._drop(1)
             return False
@@ -67,39 +69,35 @@ class BackgroundQueue(Generic[T]):
     def start(self) -> None:
         """Start the background thread that processes the queued items."""
         self._stopping = False
-        self._thread = threads.start(self._name, self._run)
+        self._loop.start()
 
     def stop(self) -> None:
         """Process the remaining items and stop the thread. Waits a few seconds at most."""
-        with self._changed:
+        with self._lock:
             self._stopping = True
-            self._changed.notify()
-        if self._thread is not None:
-            self._thread.join(_STOP_TIMEOUT)
+        self._loop.wake()
+        self._loop.join(_STOP_TIMEOUT)
 
-    def _run(self) -> None:
-        while batch := self._next_batch():
-            count, done = len(batch), 0
-            try:
-                with run_token.hold():
-                    done = self._work(batch)
-            except Exception as error:  # of any kind: the next batches must still be processed
-                LOG.debug("The thread %s failed", self._name, exc_info=error)
-            del batch  # frees the items' memory during the pause
-            self.done += done
-            if done < count:
-                with self._changed:
-                    self._drop(count - done)
-            with self._changed:
-                self._changed.wait_for(lambda: self._stopping, self._pause)
-        self._on_stop()
-
-    def _next_batch(self) -> list[T]:
-        """Wait for items and return the next batch; an empty list once the queue is stopped and drained."""
-        with self._changed:
-            while not self._queue and not self._stopping:
-                self._changed.wait()
-            return [self._queue.popleft() for _ in range(min(len(self._queue), self._batch_size))]
+    def _process_batch(self) -> float | None:
+        with self._lock:
+            batch = [self._queue.popleft() for _ in range(min(len(self._queue), self._batch_size))]
+            self._idle = not batch and not self._stopping
+            if self._idle:
+                return runtime.UNTIL_WOKEN
+        if not batch:
+            self._on_stop()
+            return None
+        count, done = len(batch), 0
+        try:
+            with run_token.hold():
+                done = self._work(batch)
+        except Exception as error:  # of any kind: the next batches must still be processed
+            LOG.debug("The thread %s failed", self._name, exc_info=error)
+        self.done += done
+        if done < count:
+            with self._lock:
+                self._drop(count - done)
+        return 0.0 if self._stopping else self._pause
 
     def _drop(self, count: int) -> None:
         self.dropped += count

@@ -5,14 +5,14 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Hashable
 
-from kilonova.core.concurrency.pool import Pool
+from kilonova.core.concurrency import runtime
 
 
 class KeyedPool:
     """Up to `size` threads, started on demand. With a size of 0, tasks run in the caller's thread."""
 
     def __init__(self, name: str, size: int, *, service: str | None = None) -> None:
-        self._pool = Pool(name, size, service=service) if size else None
+        self._pool = runtime.get().create_pool(name, size, service=service) if size else None
         self._lock = threading.Lock()
         self._keys: set[Hashable] = set()
 

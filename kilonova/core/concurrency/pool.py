@@ -9,7 +9,6 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any, Final, Protocol
 
-from kilonova.core import log
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
 from kilonova.core.errors import Unavailable
@@ -84,8 +83,7 @@ class Pool:
                 thread.join(seconds)
 
     def _work(self) -> None:
-        if self._service is not None:
-            log.enter(self._service)
+        threads.local.service = self._service
         while (task := self._queue.get()) is not None:
             function, arguments = task
             try:
@@ -99,20 +97,3 @@ class Pool:
             finally:
                 with self._lock:
                     self._idle += 1
-
-
-class SharedExecutor:
-    """An `Executor` that runs tasks in a shared single-thread pool, and leaves closing the pool to its owner."""
-
-    def __init__(self, pool: Pool) -> None:
-        self._pool = pool
-
-    def submit(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Run `function(*arguments)` in the shared pool. Raises PoolClosed if the pool is closed."""
-        self._pool.submit(function, *arguments)
-
-    def close(self, seconds: float = 5.0) -> None:
-        """Wait up to `seconds` for the functions that are queued or running."""
-        done = threading.Event()
-        self._pool.submit(done.set)
-        done.wait(seconds)

@@ -30,6 +30,9 @@ _FIRST_PAUSE: Final = 0.1  # seconds
 _LONGEST_PAUSE: Final = 5.0
 _RESET_AFTER: Final = 60.0  # seconds without failure after which the back-off begins anew
 
+local: Final = threading.local()
+"""Its attribute `service`, if set, names the service in the thread's log lines."""
+
 restarts: Final[Counter[str]] = Counter()
 """Number of restarts by thread name, since the start of the process."""
 

@@ -10,19 +10,19 @@ physical network and one for tunnels. All are named as in Neutron.
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 
 import sqlalchemy as sa
 
-from kilonova.core import context, ids
-from kilonova.core.concurrency import threads
+from kilonova.core import ids
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.network.port_resources import CLASSES, get_network_trait, get_vnic_trait
 from kilonova.embedded.network.qos import GUARANTEES, MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE
 from kilonova.embedded.network.tables import NETWORKS, QOS_RULES
 from kilonova.sql.engine import Database
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -64,42 +64,25 @@ class HostBandwidth:
         self._bandwidth = _build_inventory(MINIMUM_BANDWIDTH, bandwidth)
         self._packets = _build_inventory(MINIMUM_PACKET_RATE, packet_rate)
         self._offered: dict[str, frozenset[str | None]] = {}  # physical networks by node
-        self._awake, self._stopping = threading.Event(), False
-        self._thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        """Start the reporting thread."""
-        self._stopping = False
-        self._thread = threads.start("host-bandwidth", self._run)
-
-    def stop(self) -> None:
-        """Stop the reporting thread after it finishes the current compute node."""
-        self._stopping = True
-        self._awake.set()
-        if self._thread is not None:
-            self._thread.join()
-            self._thread = None
+        self._pause = _MIN_POLL_S
+        self.periodic = PeriodicTasks([Task("host-bandwidth", _MIN_POLL_S, self._poll, adaptive=True)], log_failure)
 
     def request_sync(self) -> None:
         """Wake the thread that reports hosts' bandwidth to Placement, so that it looks for new nodes and networks.
 
         Also resets its polling backoff. It is safe to call this before the triggering change is committed.
         """
-        self._awake.set()
+        self._pause = _MIN_POLL_S
+        self.periodic.run_soon("host-bandwidth")
 
-    def _run(self) -> None:
-        context.service_context()
-        wait = _MIN_POLL_S
-        while True:
-            called = self._awake.wait(wait)
-            self._awake.clear()
-            if self._stopping:
-                return
-            try:
-                called |= self.sync_providers() > 0
-            except KilonovaError as error:
-                LOG.warning("Failed to report host bandwidth to Placement; will retry: %s", error.text)
-            wait = _MIN_POLL_S if called else min(2 * wait, _MAX_POLL_S)
+    def _poll(self) -> float:
+        try:
+            if self.sync_providers():
+                self._pause = _MIN_POLL_S
+        except KilonovaError as error:
+            LOG.warning("Failed to report host bandwidth to Placement; will retry: %s", error.text)
+        pause, self._pause = self._pause, min(2 * self._pause, _MAX_POLL_S)
+        return pause
 
     def sync_providers(self) -> int:
         """Create the missing bandwidth providers in Placement, and return the number of nodes that needed any."""
@@ -117,7 +100,7 @@ class HostBandwidth:
             node for node in nodes if self._offered.get(node["uuid"]) != networks or _derive_uuid(node) not in existing
         ]
         for node in new:
-            if self._stopping:
+            if self.periodic.stopping.is_set():
                 break
             self._sync_node(node, networks)
         return len(new)

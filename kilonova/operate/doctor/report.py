@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import queue
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kilonova.conf.load import ConfigError
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
 from kilonova.core.errors import KilonovaError
 from kilonova.operate.placement.status import Result
 from kilonova.sql import error_kinds
@@ -70,12 +69,9 @@ class Report:
         because some libraries block forever.
         optional: record nothing if the description is empty, because the check does not apply.
         """
-        done: queue.SimpleQueue[Finding] = queue.SimpleQueue()
-        threads.start("doctor", lambda: done.put(run_check(name, fix, probe)))
-        try:
-            finding = done.get(timeout=self.seconds)
-        except queue.Empty:
-            finding = Finding(name, Result.FAILURE, f"No answer within {self.seconds:g} seconds.", fix)
+        done: list[Finding] = []
+        runtime.start("doctor", lambda: done.append(run_check(name, fix, probe))).join(self.seconds)
+        finding = done[0] if done else Finding(name, Result.FAILURE, f"No answer within {self.seconds:g} seconds.", fix)
         return (optional and not finding.details) or self.add(finding)
 
 

@@ -21,8 +21,10 @@ from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version
 from kilonova.bus.live_migration import DriverData, Phase, Plan, Progress
 from kilonova.core import clock, ids, states
-from kilonova.core.concurrency import run_token, threads
+from kilonova.core.concurrency import run_token
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import TryAgain
+from kilonova.sql.transient_errors import log_failure
 from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import (
     Changed,
@@ -112,7 +114,7 @@ class SimulatedDriver:
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
         self.look_each = POLL_INTERVAL
         self._closing = threading.Event()
-        self._watcher: threading.Thread | None = None
+        self._watcher: PeriodicTasks | None = None
 
     def capabilities(self) -> frozenset[str]:
         return list_capabilities(
@@ -126,7 +128,7 @@ class SimulatedDriver:
     def close(self) -> None:
         self._closing.set()
         if self._watcher is not None:
-            self._watcher.join(5)
+            self._watcher.stop(5)
         self._consoles.close()
         self._store.close()
 
@@ -445,16 +447,18 @@ class SimulatedDriver:
     # -- incidents
 
     def watch(self, changed: Changed) -> None:
-        self._watcher = threads.start("simulated-guests", partial(self._watch, changed))
+        task = Task("simulated-guests", self.look_each, partial(self._apply_incidents, changed), adaptive=True)
+        self._watcher = PeriodicTasks([task], log_failure)
+        self._watcher.start()
 
-    def _watch(self, changed: Changed) -> None:
-        while not self._closing.wait(self.look_each):
-            try:
-                for number, incident in self._store.list_incidents():
-                    self._apply_incident(incident, changed)
-                    self._store.remove_incident(number)
-            except TryAgain as error:
-                LOG.debug("Failed to apply incidents of simulated guests; will retry: %s", error.text)
+    def _apply_incidents(self, changed: Changed) -> float:
+        try:
+            for number, incident in self._store.list_incidents():
+                self._apply_incident(incident, changed)
+                self._store.remove_incident(number)
+        except TryAgain as error:
+            LOG.debug("Failed to apply incidents of simulated guests; will retry: %s", error.text)
+        return self.look_each
 
     def _apply_incident(self, incident: Incident, changed: Changed) -> None:
         for host in self._store.find_hosts(incident.server):

@@ -19,9 +19,9 @@ from typing import Any
 from kilonova.bus.calls import CommandReport, Event, WakeWorkflow, wake_workflow
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
-from kilonova.core.concurrency import run_token
+from kilonova.core.concurrency import run_token, runtime
 from kilonova.core.concurrency.fair_queue import FairQueue
-from kilonova.core.concurrency.pool import Executor, Pool
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import current, preserved
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.workflows import journal as sql
@@ -33,7 +33,7 @@ from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import to_event_payload
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import EngineContext, Recorder
-from kilonova.workflows.engine.housekeeping import Housekeeper, prune
+from kilonova.workflows.engine.housekeeping import create_housekeeper, prune
 from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_entry, reload
 from kilonova.workflows.engine.leases import Leases
 from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
@@ -63,11 +63,11 @@ class Engine:
         timers: Timers | None = None,
         settings: EngineSettings | None = None,
     ) -> None:
-        self.settings = settings or EngineSettings()
+        self.settings = s = settings or EngineSettings()
         self.me, self.host = me, host or me
         self._api = api
         self._plans: dict[str, Plan] = {workflow.name: state_machine.flatten(workflow) for workflow in workflows}
-        self._pool: Executor = pool or Pool("workflow", self.settings.threads, service="conductor")
+        self._pool = pool or runtime.get().create_pool("workflow", self.settings.threads, service="conductor")
         self._timers: Timers = timers or TimerThread("deadlines")
         self._lock = threading.Lock()
         self._entries: dict[tuple[str, str], Entry] = {}
@@ -76,7 +76,9 @@ class Engine:
         self._journals: dict[str, sql.Journal] = {}
         self._leases = Leases(self.journal, self.host)
         self._stopped = False
-        self._housekeeper: Housekeeper | None = None
+        self._housekeeper = create_housekeeper(
+            [(self.renew, s.renew_s), (self.poll, s.poll_s), (self.sweep, s.sweep_s), (self.prune, s.prune_s)]
+        )
         self.outbox = CommandOutbox(
             api.bus, api.agent_of, self._timers, self._pool, limit=self.settings.commands_per_agent
         )
@@ -96,10 +98,6 @@ class Engine:
     def start(self) -> None:
         """Resume this conductor's unfinished workflows, then start the housekeeping thread."""
         self.recover()
-        s = self.settings
-        self._housekeeper = Housekeeper(
-            [(self.renew, s.renew_s), (self.poll, s.poll_s), (self.sweep, s.sweep_s), (self.prune, s.prune_s)]
-        )
         self._housekeeper.start()
 
     # -- interface of the conductor ----------------------------------------------------------------------------------
@@ -228,8 +226,7 @@ class Engine:
     def close(self) -> None:
         """Stop starting steps, wait for running steps, and release the leases so that other conductors take over."""
         self._stopped = True
-        if self._housekeeper is not None:
-            self._housekeeper.close()
+        self._housekeeper.stop()
         self._timers.close()
         self._pool.close()
         for name in self._api.databases():

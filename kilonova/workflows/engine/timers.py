@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from kilonova.core import clock
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
 
 LOG = logging.getLogger(__name__)
 
@@ -47,8 +47,7 @@ class TimerHeap:
         self._items: list[tuple[float, int, Timer]] = []
         self._order = itertools.count()
         self._cancelled = 0
-        self.closed = False
-        self.lock = threading.Condition(threading.Lock())
+        self.lock = threading.Lock()
 
     def push(self, due: float, function: Callable[..., object], arguments: tuple[Any, ...]) -> tuple[Timer, bool]:
         """Add a timer. Returns it, and whether it is due before all others."""
@@ -82,24 +81,7 @@ class TimerHeap:
     def next_due(self) -> float | None:
         """Return the due time of the first timer."""
         with self.lock:
-            return self._get_first_due()
-
-    def sleep(self) -> None:
-        """Wait until the first timer is due, an earlier one is added, or the heap is closed."""
-        with self.lock:
-            due = self._get_first_due()
-            wait = None if due is None else due - clock.monotonic()
-            if not self.closed and (wait is None or wait > 0):
-                self.lock.wait(wait)
-
-    def close(self) -> None:
-        """Wake the thread in `sleep`, and make all later `sleep` calls return immediately."""
-        with self.lock:
-            self.closed = True
-            self.lock.notify_all()
-
-    def _get_first_due(self) -> float | None:
-        return self._items[0][0] if self._items else None
+            return self._items[0][0] if self._items else None
 
     def __len__(self) -> int:
         return len(self._items)
@@ -110,30 +92,33 @@ class TimerThread:
 
     def __init__(self, name: str = "timers") -> None:
         self._heap = TimerHeap()
-        self._name = name
-        self._thread: threading.Thread | None = None
+        self._loop = runtime.get().create_loop(name, self._run_due)
+        self._started = self._closed = False
 
     def after(self, seconds: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Call `function(*arguments)` in the timer thread after `seconds`."""
         timer, first = self._heap.push(clock.monotonic() + max(0.0, seconds), function, arguments)
         if first:
             with self._heap.lock:
-                if self._thread is None and not self._heap.closed:
-                    self._thread = threads.start(self._name, self._run)
-                self._heap.lock.notify()
+                if not self._started and not self._closed:
+                    self._loop.start()
+                    self._started = True
+            self._loop.wake()
         return timer
 
     def close(self) -> None:
         """Stop the thread. Timers that are not due yet are never run."""
-        self._heap.close()
-        if self._thread is not None and self._thread is not threading.current_thread():
-            self._thread.join(5.0)
+        self._closed = True
+        self._loop.wake()
+        self._loop.join(5.0)
 
-    def _run(self) -> None:
-        while not self._heap.closed:
-            for function, arguments in self._heap.pop(clock.monotonic()):
-                try:
-                    function(*arguments)
-                except Exception:
-                    LOG.exception("a timer's function failed")
-            self._heap.sleep()
+    def _run_due(self) -> float | None:
+        if self._closed:
+            return None
+        for function, arguments in self._heap.pop(clock.monotonic()):
+            try:
+                function(*arguments)
+            except Exception:
+                LOG.exception("a timer's function failed")
+        due = self._heap.next_due()
+        return runtime.UNTIL_WOKEN if due is None else max(0.0, due - clock.monotonic())

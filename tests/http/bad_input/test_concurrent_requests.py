@@ -13,6 +13,7 @@ from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.support.api_client import Response
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.integration
 REQUEST_COUNT = 100
 
 
@@ -119,7 +120,6 @@ def large(admin: ComputeClient) -> Iterator[str]:
     admin.ok("DELETE", f"/flavors/{made}", status=202)
 
 
-@pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
 def test_concurrent_creates_never_exceed_the_capacity(
     crowd: ComputeClient, admin: ComputeClient, large: str, quota: Callable[..., None]
@@ -143,7 +143,6 @@ def test_concurrent_creates_never_exceed_the_capacity(
         assert used <= (stock["total"] - stock["reserved"]) * stock["allocation_ratio"]
 
 
-@pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
 def test_only_one_concurrent_request_gets_a_fixed_ip(crowd: ComputeClient, quota: Callable[..., None]) -> None:
     quota(instances=REQUEST_COUNT, cores=REQUEST_COUNT, ram=-1)

@@ -2,35 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from kilonova.core import clock
 from tests.http.bad_input.list_requests import LISTS, by_service, send_request
 from tests.http.bad_input.services import TARGETS, Target
 from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
-
-
-class ShiftedClock(clock.SystemClock):
-    """The system clock, shifted forward by `ahead`."""
-
-    ahead = timedelta(0)
-
-    def utcnow(self) -> datetime:
-        return super().utcnow() + self.ahead
-
-    def monotonic(self) -> float:
-        return super().monotonic() + self.ahead.total_seconds()
-
-
-@pytest.fixture
-def shifted() -> Iterator[ShiftedClock]:
-    shifted = ShiftedClock()
-    with clock.use(shifted):
-        yield shifted
 
 
 def path_for_demo(target: Target) -> str:
@@ -88,10 +67,10 @@ def test_headers_that_the_middleware_sets_cannot_be_sent(demo: ComputeClient) ->
     demo.refused(403, "GET", "/os-services", **spoofed)
 
 
-def test_an_expired_token_is_refused_by_every_service(demo: ComputeClient, shifted: ShiftedClock) -> None:
+def test_an_expired_token_is_refused_by_every_service(demo: ComputeClient, fake_clock) -> None:
     mine = login(demo.transport, "demo", "demo")
     assert is_token_accepted(mine)
-    shifted.ahead = timedelta(hours=25)
+    fake_clock.seconds = timedelta(hours=25).total_seconds()
     assert statuses(mine) == all_of(401)
 
 

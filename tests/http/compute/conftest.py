@@ -10,12 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.all_in_one.up_process import all_in_one
-from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.wiring.process_components import Cloud
 from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
+from tests.scenario.running_cloud import start_cloud
 
 
 @pytest.fixture(scope="module")
@@ -30,21 +29,8 @@ def cloud(state_dir: Path) -> Iterator[Cloud]:
 
     One test deletes the fifth host.
     """
-    secrets = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
-    cloud = all_in_one(
-        AllInOneSettings(
-            host="127.0.0.1",
-            port=8774,
-            state_dir=state_dir,
-            hosts=5,
-            private_cidr="127.100.0.0/16",
-            public_cidr="127.200.0.0/24",
-            secrets=secrets,
-        )
-    )
-    cloud.start(listen=False)
-    yield cloud
-    cloud.stop()
+    with start_cloud(state_dir, hosts=5) as running:
+        yield running.cloud
 
 
 @pytest.fixture(scope="module")

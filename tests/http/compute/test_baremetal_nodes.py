@@ -13,7 +13,7 @@ from urllib.parse import parse_qs
 from kilonova.core import ids, json
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario.running_cloud import start_cloud
-from tests.unit.http.raw_http import listening
+from tests.support.fake_port import serve_app
 
 PATH = "/os-baremetal-nodes"
 
@@ -50,7 +50,7 @@ class Ironic:
 
 def test_nodes_are_those_of_the_bare_metal_service(tmp_path: Path) -> None:
     ironic = Ironic()
-    with listening(ironic) as port:
+    with serve_app(ironic) as port:
         config = f"[ironic]\nendpoint_override = http://127.0.0.1:{port}\n"
         with start_cloud(tmp_path / "state", hosts=1, config=config) as cloud:
             admin = cloud.admin.at("2.35")

@@ -11,12 +11,13 @@ from kilonova.embedded.identity.app import make_app, make_identity
 from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.http.identity.client import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, login
 
 
 @pytest.fixture
 def database(tmp_path: Path) -> Iterator[Database]:
-    database = Database(f"sqlite:///{tmp_path}/identity.db")
+    database = create_sqlite(tmp_path / "identity.db", "identity")
     yield database
     database.dispose()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
@@ -10,32 +9,12 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from kilonova.core import clock
 from kilonova.embedded.identity.app import make_app
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Revocation
 from kilonova.embedded.identity.tables import TOKENS
 from tests.http.identity.client import PASSWORD, IdentityClient, id_of, login, password_login
 
 TOKENS_PATH = "/v3/auth/tokens"
-
-
-class ShiftedClock(clock.SystemClock):
-    """The system clock, shifted forward by `ahead`."""
-
-    ahead = timedelta(0)
-
-    def utcnow(self) -> datetime:
-        return super().utcnow() + self.ahead
-
-    def monotonic(self) -> float:
-        return super().monotonic() + self.ahead.total_seconds()
-
-
-@pytest.fixture
-def shifted() -> Iterator[ShiftedClock]:
-    shifted = ShiftedClock()
-    with clock.use(shifted):
-        yield shifted
 
 
 def validate(asking: IdentityClient, token: str | None, query: str = "") -> Any:
@@ -240,21 +219,21 @@ def test_a_new_grant_shows_in_living_tokens_at_once(admin: IdentityClient, demo:
 
 
 def test_an_expired_token_is_refused_but_a_service_may_still_look_it_up(
-    nobody: IdentityClient, demo: IdentityClient, shifted: ShiftedClock
+    nobody: IdentityClient, demo: IdentityClient, fake_clock
 ) -> None:
-    shifted.ahead = timedelta(hours=1, seconds=1)
+    fake_clock.seconds = timedelta(hours=1, seconds=1).total_seconds()
     assert demo.request("GET", "/v3/auth/projects").status == 401
     now = login(nobody, "admin", scope="admin")
     assert validate(now, demo.token).status == 404
     assert validate(now, demo.token, "?allow_expired=1").status == 200
-    shifted.ahead = timedelta(hours=50)
+    fake_clock.seconds = timedelta(hours=50).total_seconds()
     assert validate(login(nobody, "admin", scope="admin"), demo.token, "?allow_expired=1").status == 404
 
 
 def test_tokens_that_nobody_can_use_any_more_leave_the_database(
-    nobody: IdentityClient, demo: IdentityClient, identity: Identity, shifted: ShiftedClock
+    nobody: IdentityClient, demo: IdentityClient, identity: Identity, fake_clock
 ) -> None:
-    shifted.ahead = timedelta(hours=50)
+    fake_clock.seconds = timedelta(hours=50).total_seconds()
     login(nobody, "admin", scope="admin")
     with identity.database.read() as connection:
         assert connection.execute(sa.select(sa.func.count()).select_from(TOKENS.table)).scalar() == 1

@@ -11,6 +11,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.records import ImageContext
 from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.http.images.client import ImageClient
 
 
@@ -21,7 +22,7 @@ def directory(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def database(tmp_path: Path) -> Iterator[Database]:
-    database = Database(f"sqlite:///{tmp_path}/images.db")
+    database = create_sqlite(tmp_path / "images.db", "images")
     yield database
     database.dispose()
 

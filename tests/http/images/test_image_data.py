@@ -130,6 +130,7 @@ def test_an_image_that_is_deleted_while_others_read_it_is_read_to_its_end(demo: 
     assert (status, first + b"".join(reading)) == (200, data)
 
 
+@pytest.mark.integration
 def test_of_two_uploads_at_once_one_fills_the_image(demo: ImageClient, directory: Path) -> None:
     for _ in range(5):
         image, start = demo.create()["id"], threading.Barrier(2)
@@ -178,6 +179,7 @@ def test_an_upload_onto_a_full_disk_is_refused_and_leaves_a_queued_image(
     assert demo.upload(image, b"abc").status == 204
 
 
+@pytest.mark.integration
 def test_an_image_whose_upload_was_killed_can_be_filled_again(tmp_path: Path) -> None:
     command = [sys.executable, "-c", "from tests.http.images.test_image_data import hang; hang()", str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:

@@ -49,6 +49,7 @@ def used(client: ImageClient) -> dict[str, int]:
     return {name: row["usage"] for name, row in client.get("/v2/info/usage")["usage"].items()}
 
 
+@pytest.mark.integration
 def test_parallel_creates_make_no_more_images_than_the_limit(
     demo: ImageClient, other: ImageClient, limits: dict[str, int]
 ) -> None:
@@ -63,6 +64,7 @@ def test_parallel_creates_make_no_more_images_than_the_limit(
     assert demo.request("POST", "/v2/images", {}).status == 201
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("chunked", [False, True])
 def test_parallel_uploads_store_no_more_bytes_than_the_limit(
     demo: ImageClient, limits: dict[str, int], directory: Path, chunked: bool

@@ -9,16 +9,14 @@ from typing import Any
 
 import pytest
 
-from kilonova.all_in_one import assembly as standalone_all_in_one
-from kilonova.all_in_one.up_process import all_in_one
 from kilonova.compute.api_context import ApiContext
-from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import json
 from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
-from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
+from tests.http.compute.cloud import BASE, ComputeClient, boot, login
+from tests.scenario.running_cloud import start_cloud
 from tests.support.api_client import Response
 
 SECRET = "between the proxy and us"
@@ -99,24 +97,10 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MetadataCloud]:
         return MetadataApp(api, settings)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(standalone_all_in_one, "MetadataApp", kept)
-        cloud = all_in_one(
-            AllInOneSettings(
-                host="127.0.0.1",
-                port=8774,
-                state_dir=directory,
-                hosts=1,
-                private_cidr="127.101.0.0/16",
-                public_cidr="127.201.0.0/24",
-                secrets=Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret"),
-                config_files=(config,),
-            )
-        )
-    cloud.start(listen=False)
-    transport = WsgiTransport(cloud.app)
-    demo, admin, alt = (login(transport, name, name) for name in ("demo", "admin", "alt_demo"))
-    yield MetadataCloud(transport, demo, admin, alt, worlds[0])
-    cloud.stop()
+        patch.setattr("kilonova.all_in_one.assembly.MetadataApp", kept)
+        with start_cloud(directory, hosts=1, private_cidr="127.101.0.0/16", config_files=(config,)) as cloud:
+            alt = login(cloud.transport, "alt_demo", "alt_demo")
+            yield MetadataCloud(cloud.transport, cloud.demo, cloud.admin, alt, worlds[0])
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from kilonova.conf.load import load
-from kilonova.core import clock
 from kilonova.core.errors import Unavailable
 from kilonova.http.middleware import build_pipeline, load_settings
 from kilonova.http.transport import WsgiTransport
@@ -16,6 +15,7 @@ from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.metadata.conftest import Guest, MetadataCloud
+from tests.support.waiting import advance
 
 PATH = "/openstack/latest/meta_data.json"
 PASSWORD = "/openstack/latest/password"
@@ -108,36 +108,18 @@ def name_device(client: ComputeClient, server: str, device: str) -> None:
     client.ok("PUT", f"/v2.0/ports/{port['id']}", {"port": {"device_id": device}}, service="/networking")
 
 
-class AdjustableClock:
-    """A clock that a test advances by setting `seconds`."""
-
-    def __init__(self) -> None:
-        self._real, self.seconds = clock.SystemClock(), 0.0
-
-    def utcnow(self) -> object:
-        return self._real.utcnow()
-
-    def monotonic(self) -> float:
-        return self._real.monotonic() + self.seconds
-
-    def sleep(self, seconds: float) -> None:
-        self._real.sleep(seconds)
-
-
 def test_metadata_is_cached_for_some_seconds(guest: Guest, place: MetadataCloud) -> None:
-    address, later = guest.server["addresses"]["private"][0]["addr"], AdjustableClock()
+    address = guest.server["addresses"]["private"][0]["addr"]
     path = f"/servers/{guest.server['id']}/metadata/role"
-    before = clock.install(later)  # type: ignore[arg-type]
     try:
         kept = place.straight(guest, address, cache=15)
         assert kept.json(PATH)["meta"] == {"role": "web"}
         place.demo.ok("PUT", path, {"meta": {"role": "db"}})
         assert kept.json(PATH)["meta"] == {"role": "web"}
         assert place.straight(guest, address, cache=0).json(PATH)["meta"] == {"role": "db"}
-        later.seconds = 15.1
+        advance(15.1)
         assert kept.json(PATH)["meta"] == {"role": "db"}
     finally:
-        clock.install(before)
         place.demo.ok("PUT", path, {"meta": {"role": "web"}})
 
 

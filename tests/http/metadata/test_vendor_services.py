@@ -22,8 +22,8 @@ from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, MetadataCloud
 from tests.http.metadata.fake_vendor_service import configured, serving
+from tests.support.fake_port import serve_app
 from tests.support.waiting import wait_until
-from tests.unit.http.raw_http import listening
 
 PATH = "/openstack/latest/vendor_data2.json"
 
@@ -38,7 +38,7 @@ def serve_metadata(
     def come(environ: dict[str, Any], start_response: Callable[..., Any]) -> Any:
         return app(environ | {"REMOTE_ADDR": address}, start_response)
 
-    return listening(come, ServerSettings(**limits), waits_for_others=openstack.calls_vendor_services)
+    return serve_app(come, ServerSettings(**limits), waits_for_others=openstack.calls_vendor_services)
 
 
 def get(port: int, path: str = PATH) -> tuple[int, bytes]:
@@ -106,7 +106,7 @@ def test_a_bad_answer_is_empty_or_an_error_for_the_guest_as_configured(
 
 
 def test_a_service_gets_a_token_of_the_configured_user(place: MetadataCloud, guest: Guest, tmp_path: Path) -> None:
-    with serving() as service, listening(place.transport.app) as cloud:
+    with serving() as service, serve_app(place.transport.app) as cloud:
         settings = configured(
             tmp_path,
             f"vendordata_dynamic_targets = v@http://127.0.0.1:{service.port}",

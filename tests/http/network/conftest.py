@@ -15,6 +15,7 @@ from kilonova.embedded.network import topology
 from kilonova.embedded.network.app import make_app
 from kilonova.embedded.network.tables import USAGE
 from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.support.api_client import ApiClient, Response, call_wsgi
 
 
@@ -65,7 +66,7 @@ class NetworkClient(ApiClient):
 
 @pytest.fixture
 def database(tmp_path: Path) -> Database:
-    return Database(f"sqlite:///{tmp_path}/network.db")
+    return create_sqlite(tmp_path / "network.db", "network")
 
 
 @pytest.fixture

@@ -108,6 +108,7 @@ def test_one_project_cannot_take_all_ports_on_the_loopback(
     assert {forward.port for forward in forwards[:2]} == {5, 22}
 
 
+@pytest.mark.integration
 def test_a_simulated_cloud_does_not_import_the_data_plane() -> None:
     program = (
         "import sys, kilonova.cmd.cloud.up, kilonova.all_in_one.up_process; "

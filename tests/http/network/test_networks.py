@@ -166,6 +166,7 @@ def test_a_quota_stops_a_project_with_409_and_can_be_raised(demo: Any, admin: An
     assert demo.call("GET", "/quotas/pother")[0] == 403
 
 
+@pytest.mark.integration
 def test_concurrent_creates_never_exceed_a_quota(demo: Any, admin: Any) -> None:
     admin.call("PUT", "/quotas/pdemo", {"quota": {"network": 4}})
     with ThreadPoolExecutor(8) as pool:

@@ -89,6 +89,7 @@ def test_a_full_subnet_is_reported_and_a_freed_address_is_reused(demo: Any, netw
     assert _ips(demo.make("port", network_id=network)) == _ips(ports[2])
 
 
+@pytest.mark.integration
 def test_concurrent_creates_get_different_addresses(demo: Any, network: str) -> None:
     _subnet(demo, network, "10.1.0.0/27")
     got: list[tuple[int, Any]] = []

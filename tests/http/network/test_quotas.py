@@ -26,6 +26,7 @@ def used(client: Any, name: str) -> int:
     return number
 
 
+@pytest.mark.integration
 def test_requests_at_once_neither_exceed_a_quota_nor_miscount(demo: Any, admin: Any) -> None:
     network = demo.make("network")["id"]
     before = used(demo, "port")

@@ -12,8 +12,7 @@ import pytest
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.placement.app import make_app
-from kilonova.placement.store.db_sync import prepare
-from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.support.api_client import ApiClient, Response, call_wsgi
 
 ADMIN = {"roles": ["admin"], "project_id": "admin-project", "user_id": "admin-user"}
@@ -111,7 +110,6 @@ def allocation(amounts: dict[str, dict[str, int]], generation: int | None = None
 
 @pytest.fixture
 def client(tmp_path: Path) -> Iterator[PlacementClient]:
-    database = Database(f"sqlite:///{tmp_path}/placement.db")
-    prepare(database)
+    database = create_sqlite(tmp_path / "placement.db", "placement")
     yield PlacementClient(make_app(database))
     database.dispose()

@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 
 from kilonova.conf.load import load
-from kilonova.placement.store.db_sync import prepare
-from kilonova.sql.engine import Database
 from kilonova.wiring.placement import create_placement_app
+from tests.databases import create_sqlite
 from tests.http.placement.conftest import PlacementClient
 
 Make = Callable[..., PlacementClient]
@@ -20,8 +19,7 @@ Make = Callable[..., PlacementClient]
 @pytest.fixture
 def service(tmp_path: Path) -> Iterator[Make]:
     """A factory for a noauth2 Placement service, given the text of a configuration file."""
-    database = Database(f"sqlite:///{tmp_path}/placement.db")
-    prepare(database)
+    database = create_sqlite(tmp_path / "placement.db", "placement")
 
     def make(text: str = "", **headers: str) -> PlacementClient:
         path = tmp_path / "kilonova.conf"

@@ -19,8 +19,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from kilonova.placement.app import make_app
-from kilonova.placement.store.db_sync import prepare
-from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.http.bad_input.request_bodies import iter_field_paths, with_value
 from tests.http.placement.conftest import PlacementClient
 from tests.support.api_client import Response
@@ -67,8 +66,7 @@ fuzz = settings(
 @pytest.fixture(scope="module")
 def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlacementClient]:
     folder: Path = tmp_path_factory.mktemp("fuzz")
-    database = Database(f"sqlite:///{folder}/placement.db")
-    prepare(database)
+    database = create_sqlite(folder / "placement.db", "placement")
     client = PlacementClient(make_app(database))
     client("PUT", "/resource_classes/CUSTOM_A")
     client("PUT", "/traits/CUSTOM_T")

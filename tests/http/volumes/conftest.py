@@ -15,6 +15,7 @@ from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.tables import USAGE
 from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 from tests.support.api_client import ApiClient, Response, call_wsgi
 
 IMAGE = {"id": "3a3a6b1e-8b47-4d0f-9a52-0b9a4b7d1a11", "name": "cirros", "status": "active", "size": 3 << 30,
@@ -62,7 +63,7 @@ class VolumeClient(ApiClient):
 
 @pytest.fixture
 def database(tmp_path: Path) -> Database:
-    return Database(f"sqlite:///{tmp_path}/volumes.db")
+    return create_sqlite(tmp_path / "volumes.db", "volumes")
 
 
 @pytest.fixture

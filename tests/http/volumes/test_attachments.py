@@ -164,6 +164,7 @@ def test_only_administrators_reset_a_status(demo: Any, admin: Any) -> None:
     assert demo.call("DELETE", f"/volumes/{key}")[0] == 202
 
 
+@pytest.mark.integration
 def test_of_many_servers_at_once_one_reserves_the_volume(service: Any, demo: Any) -> None:
     key = demo.make()["id"]
     servers = [f"{SERVER[:-2]}{number:02x}" for number in range(8)]

@@ -19,6 +19,8 @@ from kilonova.sql.engine import Database
 from tests.http.volumes.conftest import IMAGE, SERVER, VolumeClient
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.integration
+
 
 class FakeImageService:
     """An image service whose downloads wait half way while `flowing` is not set."""

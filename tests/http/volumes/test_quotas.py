@@ -26,6 +26,7 @@ def used(client: Any) -> tuple[int, int, int]:
     return found["volumes"]["in_use"], found["snapshots"]["in_use"], found["gigabytes"]["in_use"]
 
 
+@pytest.mark.integration
 def test_requests_at_once_neither_exceed_a_quota_nor_miscount(demo: Any, admin: Any) -> None:
     admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"volumes": 20, "gigabytes": 9}})
 

@@ -196,6 +196,7 @@ def test_the_default_quota_class_holds_for_projects_without_quotas_of_their_own(
     assert demo.call("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"volumes": 9}})[0] == 403
 
 
+@pytest.mark.integration
 def test_concurrent_creates_never_exceed_a_quota(demo: Any) -> None:
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda _: demo.call("POST", "/volumes", {"volume": {"size": 1}})[0], range(20)))

@@ -4,23 +4,20 @@ import json
 import re
 import sqlite3
 from contextlib import closing, contextmanager
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from kilonova.all_in_one.up_process import all_in_one
 from kilonova.cmd.main import main
 from kilonova.cmd.support import state_dir
 from kilonova.cmd.support.client_files import to_environment
 from kilonova.cmd.support.credentials import read_entry
 from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
-from kilonova.http.transport import WsgiTransport
 from tests.http.compute.cloud import login
 from tests.scenario.lab_clouds import LAB, lab_cloud, reset, restore, save
-from tests.scenario.lab_helpers import command, start_listening_cloud
-from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME, settings, wait_for_status
+from tests.scenario.lab_helpers import command
+from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME, start_cloud, wait_for_status
 from tests.support.cloud_process import CloudProcess, call
 from tests.support.cloud_process import login as log_in
 
@@ -35,12 +32,8 @@ DECLARED = re.compile(
 def started(directory, text, *, apply=True):
     """Provide the transport of a cloud that starts with this cloud file, or with none."""
     file = text and cloud_file.parse("cloud.yaml", text)
-    cloud = all_in_one(replace(settings(directory), cloud_file=file, apply_cloud_file=apply))
-    try:
-        cloud.start(listen=False)
-        yield WsgiTransport(cloud.app)
-    finally:
-        cloud.stop()
+    with start_cloud(directory, cloud_file=file, apply_cloud_file=apply) as cloud:
+        yield cloud.transport
 
 
 def names(client):
@@ -140,7 +133,7 @@ def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_aga
 
 @pytest.fixture(scope="module")
 def listening(tmp_path_factory):
-    with start_listening_cloud(tmp_path_factory.mktemp("cloud")) as cloud:
+    with start_cloud(tmp_path_factory.mktemp("cloud"), listen=True) as cloud:
         yield cloud
 
 

@@ -20,7 +20,7 @@ from kilonova.core import clock
 from kilonova.core.errors import Forbidden
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active_faults
-from tests.scenario.lab_helpers import LAB, add_fault, clear_faults, command, start_listening_cloud
+from tests.scenario.lab_helpers import LAB, add_fault, clear_faults, command
 from tests.scenario.running_cloud import (
     IMAGE,
     NETWORK,
@@ -32,6 +32,7 @@ from tests.scenario.running_cloud import (
     create,
     delete,
     settings,
+    start_cloud,
     wait_for_status,
 )
 from tests.support.waiting import wait_until
@@ -41,7 +42,7 @@ HOST = "OS-EXT-SRV-ATTR:host"
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_listening_cloud(tmp_path_factory.mktemp("faults")) as made:
+    with start_cloud(tmp_path_factory.mktemp("faults"), listen=True) as made:
         yield made
 
 
@@ -109,6 +110,7 @@ def test_the_calls_of_services_fail_only_on_request(cloud: RunningCloud) -> None
     wait_for_status(cloud.demo, create(cloud.demo), "ERROR")
 
 
+@pytest.mark.integration
 def test_late_answers_keep_nobody_else_waiting_and_end_with_their_fault(cloud: RunningCloud) -> None:
     fault = add_fault(cloud, "api-delay", operation="GET /flavors", seconds=600)
     with ThreadPoolExecutor(8) as pool:
@@ -216,9 +218,10 @@ def test_the_command_works_while_identity_fails(cloud: RunningCloud, capsys: pyt
     assert command(cloud, "fault", "clear") == 0
 
 
+@pytest.mark.integration
 def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
     slow_driver = "[simulated]\nspawn_delay = 0.01\n"  # its commands run in pools, as those of real hypervisors do
-    with ThreadPoolExecutor(1) as pool, start_listening_cloud(tmp_path, slow_driver) as cloud:
+    with ThreadPoolExecutor(1) as pool, start_cloud(tmp_path, config=slow_driver, listen=True) as cloud:
         add_fault(cloud, "server-hold", server="held")
         add_fault(cloud, "api-delay", operation="GET /flavors", seconds=600)
         held, late = create(cloud.demo, name="held"), pool.submit(cloud.demo.status, "GET", "/flavors")
@@ -226,7 +229,7 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
         add_fault(cloud, "agent-silent", host=({"sim-0001", "sim-0002"} - {shown(cloud, held)[HOST]}).pop())
         add_fault(cloud, "host-full")
     assert late.result() == 200
-    with start_listening_cloud(tmp_path, slow_driver) as cloud:
+    with start_cloud(tmp_path, config=slow_driver, listen=True) as cloud:
         assert down_hosts(cloud) == []
         wait_for_status(cloud.demo, held, "ACTIVE")
         boot(cloud.demo)

@@ -66,6 +66,7 @@ def test_a_lab_cloud_names_its_own_address_and_has_no_quotas(main: RunningCloud)
         demo.ok("POST", "/volumes", {"volume": {"size": 2000}}, service=VOLUME)
 
 
+@pytest.mark.integration
 def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     # pytest's handlers keep log records, and through a logged exception's frames the objects of the cloud.
     monkeypatch.setattr(logging.getLogger(), "handlers", [logging.NullHandler()])

@@ -21,7 +21,7 @@ from kilonova.core import json
 from kilonova.lab.snapshot_files import StateFiles
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.scenario.lab_clouds import lab_cloud, reset, restore, save
-from tests.scenario.lab_helpers import LAB, command, start_listening_cloud
+from tests.scenario.lab_helpers import LAB, command
 from tests.scenario.running_cloud import IMAGE, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
@@ -30,7 +30,7 @@ IDENTITY = "/identity/v3"
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_listening_cloud(tmp_path_factory.mktemp("attacked")) as made:
+    with start_cloud(tmp_path_factory.mktemp("attacked"), listen=True) as made:
         yield made
 
 
@@ -52,6 +52,7 @@ def new_credential(client: ComputeClient, name: str, **headers: Any) -> None:
     client.ok("POST", f"/users/{client.user}/application_credentials", body, service=IDENTITY, **headers)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("shell", ["sh", "fish"])
 def test_a_stranger_cannot_put_commands_into_a_curl_line(cloud: RunningCloud, shell: str) -> None:
     if not shutil.which(shell):
@@ -112,6 +113,7 @@ def test_a_token_does_not_pass_to_another_user_with_the_same_seeded_id(cloud: Ru
         assert (eve.user, eve.status("GET", "/os-hypervisors")) == (boss.user, 401)
 
 
+@pytest.mark.integration
 def test_an_upload_from_before_a_reset_does_not_disturb_the_same_upload_after_it(cloud: RunningCloud) -> None:
     with lab_cloud(cloud, seed=1) as seeded:
         url = urlsplit(seeded.shown["url"])

@@ -20,6 +20,7 @@ from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.ports import free_port
 from tests.scenario import running_cloud
 
+pytestmark = pytest.mark.integration
 _LONGEST = 30.0
 
 

@@ -15,6 +15,7 @@ from tests.support.waiting import wait_until
 from tests.takeover.edited_nova import EditedNova
 from tests.takeover.twin_cloud import TwinCloud, describe_providers, run_command
 
+pytestmark = pytest.mark.integration
 DISABLED, DOWN, WITH_HARDWARE = "sim-0002", "sim-0102", "sim-0003"
 SECRET = "s3cr3t-of-nova"
 NOVA_CONF = """

@@ -14,8 +14,8 @@ from kilonova.core import json
 from kilonova.http.request_log import MAX_ENTRIES
 from kilonova.lab.calls import recorder
 from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.lab_helpers import LAB, add_fault, command, start_listening_cloud
-from tests.scenario.running_cloud import NETWORK, RunningCloud, act, boot, delete, image, wait_for_status
+from tests.scenario.lab_helpers import LAB, add_fault, command
+from tests.scenario.running_cloud import NETWORK, RunningCloud, act, boot, delete, image, start_cloud, wait_for_status
 
 SECRET = "c2VjcmV0IQ=="
 IDENTITY = "/identity/v3"
@@ -48,7 +48,7 @@ def work(cloud: RunningCloud, file: Path, build_seconds: float) -> None:
 @pytest.fixture(scope="module")
 def recording(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("recorded")
-    with start_listening_cloud(directory / "cloud") as first:
+    with start_cloud(directory / "cloud", listen=True) as first:
         work(first, directory / "calls.json", 0.1)
     return directory / "calls.json"
 
@@ -56,7 +56,7 @@ def recording(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory: pytest.TempPathFactory, recording: Path) -> Iterator[RunningCloud]:
     """Another cloud than that of the recording."""
-    with start_listening_cloud(tmp_path_factory.mktemp("replaying")) as second:
+    with start_cloud(tmp_path_factory.mktemp("replaying"), listen=True) as second:
         yield second
 
 
@@ -70,7 +70,7 @@ def with_calls(recording: Path, path: Path, *calls: dict[str, Any]) -> Path:
 
 
 def test_nothing_can_be_saved_before_a_start(tmp_path: Path) -> None:
-    with start_listening_cloud(tmp_path) as new:
+    with start_cloud(tmp_path, listen=True) as new:
         assert "kilonova calls start" in new.admin.refused(404, "GET", "/recording/calls", service=LAB)
 
 

@@ -14,23 +14,19 @@ from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import clock, ids
 from kilonova.http.transport import WsgiTransport
 from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login
+from tests.support.clock import AdjustableClock
 
-
-class ShiftedClock(clock.SystemClock):
-    """The machine's clock, so many days later."""
-
-    def __init__(self, days: int) -> None:
-        self._shift = timedelta(days=days)
-
-    def utcnow(self) -> datetime:
-        return super().utcnow() + self._shift
+pytestmark = pytest.mark.integration
 
 
 @contextmanager
 def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[ComputeClient, clock.Clock]]:
     """A cloud that lives some days later, with a member of its project demo."""
     folder.mkdir()
-    time, secrets = ShiftedClock(days), Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
+    time, secrets = (
+        AdjustableClock(seconds=days * 86400, running=True),
+        Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret"),
+    )
     settings = AllInOneSettings(
         host="127.0.0.1",
         port=8774,

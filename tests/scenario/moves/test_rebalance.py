@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import BASE
 from tests.scenario import scheduler_commands, sent_notifications
@@ -75,7 +74,7 @@ def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Comman
     wait_until(lambda: len(list_sent()) == 4)
     phases = (("rebalance.start", 0), ("rebalance.end", 2))
     assert list_sent() == [(event, goal, moved) for goal in ("spread", "pack") for event, moved in phases]
-    next(part for part in here.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop)).run("rebalance")
+    here.run("rebalance")
     page = here.transport.send("GET", f"{BASE}/metrics", {}, None)[2].decode()
     assert {'kilonova_rebalance_moves{status="moved"} 2.0', "kilonova_rebalance_unfinished 0.0"} <= set(
         page.split("\n")

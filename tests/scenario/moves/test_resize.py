@@ -36,6 +36,7 @@ def ram_used(here: RunningCloud) -> int:
     return int(here.demo.get("/limits")["limits"]["absolute"]["totalRAMUsed"])
 
 
+@pytest.mark.integration
 def test_a_resize_is_reverted_and_another_one_confirmed(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
     with start_cloud(tmp_path / "state", cloud_databases) as here:
         server, _ = boot_with_volume(here.demo)

@@ -20,6 +20,8 @@ from tests.support.cloud_process import NETWORKS, up
 from tests.support.waiting import wait_until
 from tests.upgrade.released_state import unpack
 
+pytestmark = pytest.mark.integration
+
 
 def command(*words: object) -> subprocess.CompletedProcess[str]:
     """Run `kilonova` with these arguments and wait for it to exit."""

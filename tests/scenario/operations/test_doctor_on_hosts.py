@@ -12,9 +12,18 @@ from kilonova.clients.rest import RemoteUnavailable, RestClient
 from kilonova.cmd.main import main
 from kilonova.conf import cloud_file
 from kilonova.operate.doctor import all_checks, boot_test_actions, boot_test_hosts, boot_test_resources
-from tests.scenario.lab_helpers import LAB, add_fault, clear_faults, start_listening_cloud
+from tests.scenario.lab_helpers import LAB, add_fault, clear_faults
 from tests.scenario.move_helpers import force_down, service_of
-from tests.scenario.running_cloud import NETWORK, NO_LEFTOVERS, SECRETS, VOLUME, delete, volume, volume_gone
+from tests.scenario.running_cloud import (
+    NETWORK,
+    NO_LEFTOVERS,
+    SECRETS,
+    VOLUME,
+    delete,
+    start_cloud,
+    volume,
+    volume_gone,
+)
 from tests.support.doctor import assert_named, doctor, faults
 from tests.support.waiting import wait_until
 
@@ -36,7 +45,7 @@ project_domain_id = default
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
     file = cloud_file.parse("cloud.yaml", "hosts: [{name: a}, {name: b}, {name: c}]")
-    with start_listening_cloud(tmp_path_factory.mktemp("doctor"), cloud_file=file, apply_cloud_file=True) as made:
+    with start_cloud(tmp_path_factory.mktemp("doctor"), listen=True, cloud_file=file, apply_cloud_file=True) as made:
         text = CONFIG.format(state=made.directory, url=made.cloud.base_url, password=SECRETS.service_password)
         (made.directory / "doctor.conf").write_text(text)
         yield made
@@ -253,6 +262,7 @@ def signal_at_fault(cloud, number):
         signal.signal(signal.SIGHUP, hangup)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("number", "kind", "where"),
     [

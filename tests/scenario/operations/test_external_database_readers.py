@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.scenario.running_cloud import boot, delete, start_cloud
 
 _LOOK = (
@@ -17,6 +19,7 @@ _LOOK = (
 )
 
 
+@pytest.mark.integration
 def test_another_process_that_opens_the_databases_causes_no_data_loss(tmp_path: Path) -> None:
     with start_cloud(tmp_path / "state") as here:
         delete(here.demo, boot(here.demo.at("2.96"))["id"])

@@ -6,16 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.workflows.engine.housekeeping import Housekeeper
 from tests.scenario.running_cloud import act, boot, start_cloud, wait_for_status
 
 
-@pytest.mark.integration
 def test_a_start_runs_the_actions_that_no_conductor_had_begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Housekeeper, "start", lambda _self: None)  # the process does not live until its first poll
     monkeypatch.setattr("kilonova.compute.servers.action_start.wake", lambda *_: None)
     with start_cloud(tmp_path / "state") as here:
         server = boot(here.demo)["id"]
         act(here.demo, server, "os-stop")
     with start_cloud(tmp_path / "state") as here:
-        wait_for_status(here.demo, server, "SHUTOFF")
+        wait_for_status(here.demo, server, "SHUTOFF", seconds=0)  # before the first periodic poll

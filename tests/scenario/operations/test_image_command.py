@@ -20,6 +20,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         yield made
 
 
+@pytest.mark.integration
 def test_a_file_is_added_once_for_all_projects(lab: Lab, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "mine.img").write_bytes(b"x" * 4096)
     words = ["image", "add", str(tmp_path / "mine.img"), "--user=anna", "--property=hw_firmware_type=uefi"]
@@ -34,6 +35,7 @@ def test_a_file_is_added_once_for_all_projects(lab: Lab, tmp_path: Path, capsys:
     assert "Another image has the name mine" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("content", "reason"),
     [(None, "no such file"), (b"\xfd7zXZ\0", "unpack it first"), (b"QFI\xfb\0\0\0\3" + b"\1" * 999, "cannot be used")],

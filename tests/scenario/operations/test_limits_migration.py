@@ -4,19 +4,15 @@ import pytest
 
 from kilonova.clients.rest import RestClient
 from kilonova.cmd import nova_manage
-from tests.ports import free_port
-from tests.scenario.running_cloud import SECRETS, create_http_server, start_cloud
+from tests.scenario.running_cloud import SECRETS, start_cloud
 
 IDENTITY = "/identity/v3"
 
 
 @pytest.fixture
 def cloud(tmp_path):
-    with start_cloud(tmp_path / "state", port=free_port()) as running:
-        server = create_http_server(running.cloud)
-        server.start()
+    with start_cloud(tmp_path / "state", listen=True) as running:
         yield running
-        server.stop()
 
 
 def test_quotas_become_unified_limits(cloud, tmp_path, capsys, monkeypatch):

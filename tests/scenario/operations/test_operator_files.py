@@ -60,6 +60,7 @@ def no_other_cloud(monkeypatch):
         monkeypatch.delenv(name)
 
 
+@pytest.mark.integration
 def test_the_terminal_shows_what_has_no_effect(cloud):
     text = "\n".join(cloud.lines).replace(f"{cloud.state_dir.parent}/", "")
     assert "Warning: nova.conf:8: [libvirt] images_type = lvm is not supported" in text
@@ -70,6 +71,7 @@ def test_the_terminal_shows_what_has_no_effect(cloud):
     assert cloud.said() == ""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
@@ -89,6 +91,7 @@ def test_a_cloud_that_cannot_start_gives_the_line(tmp_path, text, cause):
     assert f"nova.conf:2: {cause}" in done.stderr
 
 
+@pytest.mark.integration
 def test_placement_audit_finds_the_database_of_the_running_cloud(cloud, monkeypatch, capsys):
     monkeypatch.setenv("KILONOVA_STATE_DIR", str(cloud.state_dir))
     assert main(["placement", "audit"]) == 0
@@ -106,6 +109,7 @@ def test_placement_commands_create_no_database(tmp_path, capsys, action):
     assert not (tmp_path / "state").exists()
 
 
+@pytest.mark.integration
 def test_commands_take_the_name_of_a_server(cloud, capsys):
     token, urls = login(cloud.cloud("kilonova"))
     image = call(f"{urls['image']}/v2/images", token=token)[1]["images"][0]["id"]

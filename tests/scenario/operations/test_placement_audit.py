@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,9 +13,8 @@ import pytest
 
 from kilonova.cmd import nova_manage
 from kilonova.cmd.main import main
-from kilonova.cmd.support.client_files import write_client_files
 from kilonova.core import ids
-from tests.scenario.running_cloud import PLACEMENT, SECRETS, RunningCloud, boot, create_http_server, delete, start_cloud
+from tests.scenario.running_cloud import PLACEMENT, RunningCloud, boot, delete, start_cloud
 
 QUICK = ("--age", "0", "--pause", "0.05")
 
@@ -26,14 +24,8 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RunningClo
     """A cloud that listens, with its clouds.yaml."""
     for name in [name for name in os.environ if name.startswith("OS_") or "proxy" in name.lower()]:
         monkeypatch.delenv(name)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    with start_cloud(tmp_path / "state", port=port) as made:
-        server = create_http_server(made.cloud)
-        server.start()
-        write_client_files(made.directory, made.cloud.base_url, SECRETS)
+    with start_cloud(tmp_path / "state", listen=True) as made:
         yield made
-        server.stop()
 
 
 class Command:

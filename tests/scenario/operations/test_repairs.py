@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import json
-from types import SimpleNamespace
 
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
-from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.conductor.reconcilers import state_between_runs
-from kilonova.core import clock
 from tests.http.compute.cloud import BASE
 from tests.scenario.running_cloud import (
     VOLUME,
@@ -29,25 +25,18 @@ IDENTITY = "/identity/v3"
 
 
 @pytest.fixture
-def loops():
-    return []
-
-
-@pytest.fixture
-def here(tmp_path, monkeypatch, loops):
-    monkeypatch.setattr(ReconcilerLoop, "start", lambda loop: loops.append(loop))  # the tests say when it runs
+def here(tmp_path, monkeypatch):
     with start_cloud(tmp_path / "state") as made:
         client = RestClient("scheduler", f"{BASE}/scheduler", made.transport, FixedToken(made.admin.token))
         monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _arguments: client)
         yield made
 
 
-def run_twice(loops, monkeypatch, name):
+def run_twice(cloud, name):
     """Run a reconciler now, and again after the grace period."""
-    (loop,) = loops
-    loop.run(name)
-    monkeypatch.setattr(state_between_runs, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))
-    loop.run(name)
+    cloud.run(name)
+    cloud.advance(61)
+    cloud.run(name)
 
 
 def pending(capsys):
@@ -76,14 +65,14 @@ def role_path(here, role):
     return f"/projects/{project}/users/{user}/roles/{found}"
 
 
-def test_a_service_user_without_the_admin_role_costs_no_volume(here, loops, monkeypatch, capsys):
+def test_a_service_user_without_the_admin_role_costs_no_volume(here, monkeypatch, capsys):
     server, disk = server_with_volume(here)
     root = {"source_type": "image", "destination_type": "volume", "volume_size": 1, "boot_index": 0}
     from_volume = boot(here.demo, block_device_mapping_v2=[root | {"uuid": image(here.demo)}])["id"]
     assert here.admin.status("PUT", role_path(here, "member"), service=IDENTITY) == 204
     assert here.admin.status("DELETE", role_path(here, "admin"), service=IDENTITY) == 204
 
-    run_twice(loops, monkeypatch, "volumes")
+    run_twice(here, "volumes")
 
     assert attached(here, server) == [disk]
     assert len(attached(here, from_volume)) == 1
@@ -95,13 +84,13 @@ def test_a_service_user_without_the_admin_role_costs_no_volume(here, loops, monk
     wait_until(lambda: pending(capsys) == [])
 
 
-def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys):
+def test_an_operator_has_a_lost_volume_detached(here, monkeypatch, capsys):
     server, disk = server_with_volume(here)
     assert here.admin.status("POST", f"/volumes/{disk}/action", {"os-force_delete": {}}, service=VOLUME) == 202
     wait_until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
     assert main(["reconcile", "volumes", "--apply-all"]) == 1
     assert capsys.readouterr().out.startswith("not applied, because it is too new")
-    run_twice(loops, monkeypatch, "volumes")
+    run_twice(here, "volumes")
     (found,) = pending(capsys)
     assert (found["reason"], attached(here, server)) == ("missing evidence", [disk])
     assert found["finding"].endswith("Repair: detach the volume")

@@ -20,6 +20,7 @@ from tests.scenario.running_cloud import (
 )
 from tests.support.waiting import TIMEOUT, wait_until
 
+pytestmark = pytest.mark.integration
 SLOW = "[simulated]\nspawn_delay = 0.01\n"  # so that commands have threads of their own
 
 

@@ -97,6 +97,7 @@ def test_a_server_without_a_host_has_the_failed_decision(here: RunningCloud) -> 
     assert created["summary"].startswith("No host was found: ")
 
 
+@pytest.mark.integration
 def test_a_step_is_shown_while_it_runs_and_with_each_try(here: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     seen = threading.Event()
 

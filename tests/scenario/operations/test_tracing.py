@@ -11,6 +11,7 @@ from tests.scenario.running_cloud import image, network, start_cloud, wait_for_s
 from tests.support.otlp_receiver import receive_traces
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.integration
 PARENT = "1" * 16
 
 

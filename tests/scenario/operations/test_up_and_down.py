@@ -30,6 +30,7 @@ def scoped(cloud: dict[str, Any]) -> dict[str, Any]:
     return {**cloud, "auth": {"project_name": "", "project_domain_id": "", **cloud["auth"]}}
 
 
+@pytest.mark.smoke
 def test_from_nothing_to_a_cloud_that_each_client_file_opens_and_back(command: CloudProcess) -> None:
     command.start("--hosts", "2", *NETWORKS)
     url = command.url

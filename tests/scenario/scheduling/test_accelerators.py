@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from kilonova.core import ids
-from kilonova.http.server.server import HttpServer
 from tests.scenario.running_cloud import (
     NO_LEFTOVERS,
     PLACEMENT,
@@ -20,6 +18,7 @@ from tests.scenario.running_cloud import (
     start_cloud,
     wait_for_status,
 )
+from tests.support.fake_port import serve_app
 from tests.support.waiting import wait_until
 from tests.workflows.fake_cyborg import Cyborg
 
@@ -34,17 +33,10 @@ def cyborg() -> Cyborg:
 
 @pytest.fixture
 def here(tmp_path: Path, cyborg: Cyborg) -> Iterator[RunningCloud]:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    server = HttpServer(cyborg, "127.0.0.1", port)
-    server.start()
-    try:
-        with start_cloud(
-            tmp_path / "state", config=f"[cyborg]\nendpoint_override = http://127.0.0.1:{port}/v2\n"
-        ) as made:
+    with serve_app(cyborg) as port:
+        config = f"[cyborg]\nendpoint_override = http://127.0.0.1:{port}/v2\n"
+        with start_cloud(tmp_path / "state", config=config) as made:
             yield made
-    finally:
-        server.stop()
 
 
 def flavor(here: RunningCloud, profile: str) -> str:
@@ -102,6 +94,7 @@ def test_a_cloud_without_an_accelerator_service_refuses_the_flavor(tmp_path: Pat
     assert said == "Device profile fpga of the flavor cannot be used: this cloud has no accelerator service."
 
 
+@pytest.mark.integration
 def test_an_unreachable_accelerator_service_is_reported_like_any_other(tmp_path: Path) -> None:
     """Compute's contract has no 503 for it; the scheduler's has."""
     config = "[cyborg]\nendpoint_override = http://127.0.0.1:9/\n"

@@ -113,6 +113,7 @@ def test_unknown_names_are_refused(here: RunningCloud) -> None:
         assert here.admin.status("POST", "/board", {"board": body}, service=SERVICE) == 400
 
 
+@pytest.mark.integration
 def test_a_slow_eligibility_request_is_cut_short_and_blocks_only_others_of_its_kind(
     here: RunningCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:

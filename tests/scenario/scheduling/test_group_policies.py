@@ -70,6 +70,7 @@ def builds_fail_together(monkeypatch):
     monkeypatch.setattr(FaultPlan, "check", check_and_wait)
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("builds_fail_together")
 def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(
     tmp_path: Path, cloud_databases: CloudDatabases

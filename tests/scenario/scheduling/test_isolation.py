@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,14 +11,11 @@ from typing import Any
 import pytest
 
 from kilonova.cmd.main import main
-from kilonova.cmd.support.client_files import write_client_files
 from tests.databases import CloudDatabases
 from tests.scenario.running_cloud import (
     PLACEMENT,
-    SECRETS,
     RunningCloud,
     create,
-    create_http_server,
     start_cloud,
     wait_for_status,
 )
@@ -37,18 +33,12 @@ enable_isolated_aggregate_filtering = True
 @pytest.fixture(scope="module")
 def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
     """A cloud that listens, with its clouds.yaml: host sim-0001 in zone east, sim-0002 in west, sim-0003 in none."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
     with start_cloud(
-        tmp_path_factory.mktemp("isolation") / "state", cloud_databases, hosts=3, port=port, config=CONFIG
+        tmp_path_factory.mktemp("isolation") / "state", cloud_databases, hosts=3, listen=True, config=CONFIG
     ) as made:
         for zone, host in (("east", "sim-0001"), ("west", "sim-0002")):
             aggregate(made, zone, host, availability_zone=zone)
-        server = create_http_server(made.cloud)
-        server.start()
-        write_client_files(made.directory, made.cloud.base_url, SECRETS)
         yield made
-        server.stop()
 
 
 def aggregate(here: RunningCloud, name: str, host: str, **metadata: str) -> None:

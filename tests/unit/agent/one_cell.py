@@ -10,10 +10,10 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.bus.in_process import LocalBus
 from kilonova.bus.resource_reports import HostReports
 from kilonova.conductor.agent_reports import AgentReports
-from kilonova.db import api_schema, cell_schema
+from kilonova.db import api_schema
 from kilonova.db.queries import compute_nodes, services
-from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
+from tests.databases import create_sqlite
 from tests.unit.agent.fakes import Placement
 from tests.unit.conftest import CELL
 
@@ -34,9 +34,7 @@ class Cloud:
     def build(self) -> None:
         """Create empty API and cell databases."""
         number = len(list(self.directory.glob("cell*.db")))
-        self.cell, self.api = (Database(f"sqlite:///{self.directory}/{name}{number}.db") for name in ("cell", "api"))
-        cell_schema.metadata.create_all(self.cell._writer)
-        api_schema.metadata.create_all(self.api._writer)
+        self.cell, self.api = (create_sqlite(self.directory / f"{name}{number}.db", name) for name in ("cell", "api"))
         with self.api.write() as connection:
             row = {"uuid": CELL, "name": "cell1", "transport_url": "", "database_connection": ""}
             connection.execute(api_schema.cell_mappings.insert(), row)

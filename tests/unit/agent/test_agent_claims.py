@@ -155,6 +155,7 @@ def test_a_build_that_fails_leaves_nothing_claimed(driver: SimulatedDriver, clai
     assert len(pinned(claims)) == 14
 
 
+@pytest.mark.integration
 def test_builds_at_the_same_time_get_different_cpus(driver: SimulatedDriver, claims: Claims) -> None:
     meet, made = threading.Barrier(4), []
 

@@ -198,6 +198,7 @@ def finish(work: BlockingCommands, desk: DispatchHarness, reports: int) -> None:
     wait_until(lambda: len(desk.reports) >= reports)
 
 
+@pytest.mark.integration
 def test_commands_of_one_server_run_one_after_the_other_in_their_order(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -212,6 +213,7 @@ def test_commands_of_one_server_run_one_after_the_other_in_their_order(
     assert work.most == 1
 
 
+@pytest.mark.integration
 def test_a_resent_running_command_is_ignored_but_reported_under_the_newer_epoch(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -225,6 +227,7 @@ def test_a_resent_running_command_is_ignored_but_reported_under_the_newer_epoch(
     assert [r.ticket.epoch for r in desk.reports] == [2]
 
 
+@pytest.mark.integration
 def test_a_command_that_waits_behind_another_is_dropped_when_a_newer_epoch_comes(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -237,6 +240,7 @@ def test_a_command_that_waits_behind_another_is_dropped_when_a_newer_epoch_comes
     assert "w1/old/1" not in work.order
 
 
+@pytest.mark.integration
 def test_a_command_that_waits_and_comes_again_under_a_newer_epoch_is_done(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -262,6 +266,7 @@ def test_a_command_that_meets_a_locked_or_full_disk_is_done_later_and_those_behi
     assert [(r.ticket.step, r.ok) for r in desk.reports] == [("spawn", True), ("reboot", True)]
 
 
+@pytest.mark.integration
 def test_an_urgent_command_passes_the_one_that_runs_and_is_followed_by_those_of_others(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -278,6 +283,7 @@ def test_an_urgent_command_passes_the_one_that_runs_and_is_followed_by_those_of_
     assert desk.dispatch.list_in_flight() == ()
 
 
+@pytest.mark.integration
 def test_a_guest_that_a_passed_build_makes_after_its_removal_is_removed_again(bus: LocalBus, directory: Path) -> None:
     made, removed, go = threading.Event(), threading.Semaphore(0), threading.Event()
 
@@ -359,6 +365,7 @@ def test_a_report_says_when_the_guest_is_as_it_was(bus: LocalBus, directory: Pat
     assert desk.reports[1].error_code == calls.GUEST_UNHARMED
 
 
+@pytest.mark.integration
 def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -373,6 +380,7 @@ def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(
     finish(work, desk, 13)
 
 
+@pytest.mark.integration
 def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(
     slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
@@ -434,6 +442,7 @@ def test_a_report_goes_to_the_conductor_of_the_workflow_and_to_any_if_that_fails
     assert len(received) == 4
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("late", "afterwards", "expected"),
     [

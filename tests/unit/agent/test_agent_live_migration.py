@@ -20,7 +20,7 @@ from kilonova.core import clock, ids, states
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.settings import MigrationLink, SimulatedSettings
-from tests.workflows.harness import JumpingClock
+from tests.support.clock import AdjustableClock
 
 HERE, THERE = "a0001", "b0001"
 
@@ -29,7 +29,7 @@ class Hosts:
     """A source host with its agent, and a destination host. Guests have 1 GiB of memory and 1 GiB of disk."""
 
     def __init__(self, source: SimulatedDriver, destination: SimulatedDriver, settings: AgentSettings) -> None:
-        self.source, self.destination, self.settings, self.clock = source, destination, settings, JumpingClock()
+        self.source, self.destination, self.settings, self.clock = source, destination, settings, AdjustableClock()
         self.phases: dict[str, str] = {}
         self.restart_agent()
 

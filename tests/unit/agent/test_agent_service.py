@@ -201,12 +201,13 @@ def test_an_agent_goes_on_after_its_driver_could_not_say_what_its_hosts_do(
     assert cloud.bus.call(calls.console_output, GetConsoleOutput("sim-0001", "s1", 3), to="a1").output
 
 
+@pytest.mark.integration
 def test_threads_do_not_grow_with_the_hosts(cloud: Cloud) -> None:
     before = set(threading.enumerate())
     agent = cloud.agent(300)
     agent.start()
     assert agent.wait_ready(TIMEOUT)
-    assert len(agent._tracker._threads) <= 2  # they end when Placement has all hosts
+    assert len(agent._tracker._workers) <= 2  # they end when Placement has all hosts
     wait_until(lambda: agent.settled)
     wait_until(lambda: len(set(threading.enumerate()) - before) <= 5)
     agent.stop()

@@ -17,9 +17,8 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
-from kilonova.placement.store.db_sync import prepare
-from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
+from tests.databases import create_sqlite
 from tests.support.waiting import wait_until
 
 
@@ -40,8 +39,7 @@ class WriteCountingApp:
 
 @pytest.fixture
 def app(tmp_path: Path) -> Iterator[WriteCountingApp]:
-    database = Database(f"sqlite:///{tmp_path}/placement.db")
-    prepare(database)
+    database = create_sqlite(tmp_path / "placement.db", "placement")
     yield WriteCountingApp(make_app(database))
     database.dispose()
 

@@ -111,6 +111,7 @@ def start_guests(cloud, driver, *servers):
     wait_until(lambda: len(driver.guests(HOST)) == len(servers))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("part", "name"),
     [
@@ -155,6 +156,7 @@ def test_the_heartbeat_calls_no_driver_no_state_file_and_no_logger(cloud, driver
     assert (touched.call_count, status(cloud)) == (0, disabled_for("unreachable"))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["usage", "host_faults"])
 def test_a_host_gets_no_servers_while_a_call_into_its_driver_hangs(cloud, agent, driver, hang, monkeypatch, name):
     hang.patch(driver, name)
@@ -219,6 +221,7 @@ def test_usage_is_reported_beside_a_stuck_guest_and_after_a_hang(cloud, agent, d
     wait_until(lambda: cloud.node().running_vms == 0)
 
 
+@pytest.mark.integration
 def test_a_stuck_guest_does_not_delay_the_power_state_of_another(cloud, agent, driver, hang):
     start_guests(cloud, driver, "stuck", "other")
     hang.patch(driver, "guest", lambda _host, server: server == "stuck")
@@ -232,6 +235,7 @@ def test_a_stuck_guest_does_not_delay_the_power_state_of_another(cloud, agent, d
     assert (set(reported), len(hang.calls)) == ({"other"}, 1)
 
 
+@pytest.mark.integration
 def test_evacuated_guests_are_forced_off_one_by_one_as_the_hypervisor_wakes(cloud, agent, driver, hang, monkeypatch):
     def running():
         return {guest.server for guest in driver.guests(HOST) if guest.power_state == states.RUNNING}
@@ -247,6 +251,7 @@ def test_evacuated_guests_are_forced_off_one_by_one_as_the_hypervisor_wakes(clou
     wait_until(lambda: not running())
 
 
+@pytest.mark.integration
 def test_an_agent_whose_start_hangs_is_up_and_gets_no_servers(cloud, agent, driver):
     agent.stop()
     with closing(AgentState(cloud.directory)) as state:
@@ -261,6 +266,7 @@ def test_an_agent_whose_start_hangs_is_up_and_gets_no_servers(cloud, agent, driv
         wait_until(lambda: status(cloud) == (None, False, None))  # although the earlier heartbeats go on
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("is_registered", "error"), [(True, HypervisorUnreachable), (False, ConfigError)])
 def test_only_a_registered_agent_waits_for_its_hypervisor(tmp_path, monkeypatch, is_registered, error):
     def connect(*_):

@@ -3,6 +3,8 @@
 import threading
 from unittest import mock
 
+import pytest
+
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.bus.calls import CacheImages
 from kilonova.virt.driver import GuestFailed
@@ -10,6 +12,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import wait_until
 
 
+@pytest.mark.integration
 def test_a_repeated_request_downloads_nothing_and_reports_the_hosts_that_have_finished(tmp_path):
     released, downloads = threading.Event(), []
 

@@ -13,7 +13,7 @@ from kilonova.core import ids
 from kilonova.core.errors import Unavailable
 from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.support.waiting import wait_until
+from tests.support.waiting import advance, wait_until
 from tests.unit.agent.fakes import Placement
 
 
@@ -30,7 +30,7 @@ class TrackerHarness:
 
     def start(self) -> None:
         self.tracker.start(self.hosts)
-        assert self.tracker.first_done.wait(60)
+        wait_until(self.tracker.first_done.is_set)
         self.tracker.update(self.hosts)
         self.settle()
 
@@ -126,9 +126,10 @@ def test_a_provider_changed_by_somebody_else_meanwhile_is_read_again(rig: Tracke
 def test_placement_may_come_later(rig: TrackerHarness) -> None:
     rig.placement.down = True
     rig.tracker.start(rig.hosts)
-    assert not rig.tracker.first_done.wait(0.05)
+    advance(60)
+    assert not rig.tracker.first_done.is_set()
     rig.placement.down = False
-    assert rig.tracker.first_done.wait(60)
+    wait_until(rig.tracker.first_done.is_set)
     rig.settle()
     assert len(rig.placement.providers) == 3
 
@@ -153,7 +154,7 @@ def test_the_first_hosts_are_done_first(placement: Placement, directory: Path) -
 
 def test_no_thread_stays_when_there_is_nothing_to_do(rig: TrackerHarness) -> None:
     rig.start()
-    wait_until(lambda: not rig.tracker._threads)
+    wait_until(lambda: not rig.tracker._workers)
 
 
 @pytest.mark.parametrize("report_only", [False, True])

@@ -64,6 +64,7 @@ def managed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     cfg.CONF.clear_override("lock_path", "oslo_concurrency")
 
 
+@pytest.mark.integration
 def test_processes_of_one_service_get_different_reply_queues(managed: Any, tmp_path: Path) -> None:
     assert [managed("kilonova-api").processname for _ in range(2)] == ["kilonova-api"] * 2  # two cells, one process
     assert cfg.CONF.oslo_concurrency.lock_path == str(tmp_path / "locks")
@@ -77,6 +78,7 @@ def test_a_command_does_not_use_the_queue_manager(managed: Any) -> None:
     assert managed(None).use_queue_manager is False
 
 
+@pytest.mark.integration
 def test_the_queue_manager_needs_a_writable_lock_path(managed: Any, tmp_path: Path) -> None:
     managed("kilonova-api", f"[oslo_concurrency]\nlock_path = {tmp_path}/own")
     assert cfg.CONF.oslo_concurrency.lock_path == f"{tmp_path}/own"
@@ -170,6 +172,7 @@ def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releas
         transport.cleanup()
 
 
+@pytest.mark.integration
 def test_a_broker_that_is_not_there_is_said_at_once_with_its_address_and_without_the_password() -> None:
     url = "rabbit://me:secret@127.0.0.1:1,me:secret@127.0.0.1:2/cloud"
     bus = AmqpBus(load([], {"transport_url": url}))

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.unit.bus.conformance import Conformance, line  # noqa: F401
+
+pytestmark = pytest.mark.integration
 
 
 class TestTransports(Conformance):

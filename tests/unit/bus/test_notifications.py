@@ -113,6 +113,7 @@ def test_without_a_driver_nothing_is_made(tmp_path: Path, text: str) -> None:
     assert made.dropped == made.sent == 0
 
 
+@pytest.mark.integration
 def test_without_a_driver_the_messaging_library_is_not_imported() -> None:
     code = (
         "import sys; from kilonova.conf.load import load; from kilonova.bus.notifications import from_conf;"

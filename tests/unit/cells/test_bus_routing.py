@@ -68,6 +68,7 @@ def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, hear
     assert [one[1].database for one in heard["amqp://two"].got] == ["c2"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("first", ["api", "c1"])
 def test_a_wake_up_does_not_wait_for_a_broker(buses: CellBuses, heard: dict[str, RecordingBus], first: str) -> None:
     hung, responds = buses.get_bus(first), threading.Event()
@@ -98,6 +99,7 @@ def test_the_scheduler_is_in_the_region(buses: CellBuses, heard: dict[str, Recor
     assert heard["top"].got[0][0] == "hosts_changed"
 
 
+@pytest.mark.integration
 def test_a_process_of_a_cell_reaches_the_region(heard: dict[str, RecordingBus]) -> None:
     def open_bus(address: str) -> RecordingBus:
         return heard.setdefault(address, RecordingBus(address))
@@ -128,6 +130,7 @@ def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Recordin
     assert answers == []
 
 
+@pytest.mark.integration
 def test_closing_closes_every_bus(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
     buses.close()

@@ -97,6 +97,7 @@ def reserve_concurrently(region: Region, group: str, hosts: list[str]) -> Counte
         return Counter(host for host, got in zip(hosts, taken, strict=True) if got)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("most", [1, 2])
 def test_a_host_gets_no_more_members_than_allowed_however_many_come_at_once(region: Region, most: int) -> None:
     group = region.group("anti-affinity", **({} if most == 1 else {"max_server_per_host": most}))
@@ -104,12 +105,14 @@ def test_a_host_gets_no_more_members_than_allowed_however_many_come_at_once(regi
     assert Counter(host for _, host in group_hosts.list_member_hosts(region, group)) == {"a": most}
 
 
+@pytest.mark.integration
 def test_members_that_are_to_be_together_agree_on_one_host(region: Region) -> None:
     group = region.group("affinity")
     got = reserve_concurrently(region, group, ["a", "b"] * (AT_ONCE // 2))
     assert list(got.values()) == [AT_ONCE // 2]
 
 
+@pytest.mark.integration
 def test_soft_policies_refuse_nothing(region: Region) -> None:
     for policy in ("soft-affinity", "soft-anti-affinity"):
         assert reserve_concurrently(region, region.group(policy), ["a", "a", "b"]) == {"a": 2, "b": 1}
@@ -154,6 +157,7 @@ def test_a_group_that_is_gone_asks_for_nothing_and_takes_its_hosts_along(region:
     assert region.take(region.group("anti-affinity"), "a", "one")
 
 
+@pytest.mark.integration
 def test_members_of_a_group_older_than_the_table_count_from_the_first_look(region: Region) -> None:
     group = region.group("anti-affinity")
     there, _nowhere = region.member(group, "a"), region.member(group, None)
@@ -166,6 +170,7 @@ def test_members_of_a_group_older_than_the_table_count_from_the_first_look(regio
     assert {host for _, host in group_hosts.list_member_hosts(region, group)} == {"a", "b"}
 
 
+@pytest.mark.integration
 def test_an_older_group_whose_cell_does_not_answer_takes_nobody(region: Region) -> None:
     group = region.group("anti-affinity")
     region.member(group, "a")

@@ -16,7 +16,6 @@ from kilonova.clients.auth import (
 )
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
 from kilonova.conf.load import load
-from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 from tests.unit.http import fake_keystone
@@ -33,20 +32,6 @@ def tokens(keystone: Keystone) -> ServiceTokens:
     return create_password_tokens(
         WsgiTransport(keystone), auth_url=URL, username="nova", password="secret", project_name="service"
     )
-
-
-class OffsetClock(clock.SystemClock):
-    offset = 0.0
-
-    def monotonic(self) -> float:
-        return super().monotonic() + self.offset
-
-
-@pytest.fixture
-def later() -> Any:
-    moved = OffsetClock()
-    with clock.use(moved):
-        yield moved
 
 
 def test_one_login_serves_many_calls(tokens: ServiceTokens, keystone: Keystone) -> None:
@@ -68,12 +53,12 @@ def test_a_client_gets_through_after_its_token_was_revoked(tokens: ServiceTokens
     assert [headers["X-Auth-Token"] for _, _, headers, _ in transport.asked] == ["service-1", "service-2"]
 
 
-def test_a_token_is_renewed_before_it_ends(keystone: Keystone, tokens: ServiceTokens, later: OffsetClock) -> None:
+def test_a_token_is_renewed_before_it_ends(keystone: Keystone, tokens: ServiceTokens, fake_clock) -> None:
     keystone.tokens["service"] = token("nova", seconds=600)
     tokens.headers()
-    later.offset = 470
+    fake_clock.seconds = 470
     assert tokens.headers() == {"X-Auth-Token": "service-1"}
-    later.offset = 490
+    fake_clock.seconds = 490
     tokens._plugin.invalidate()
     assert tokens.headers() == {"X-Auth-Token": "service-2"}
 
@@ -138,7 +123,7 @@ def test_a_service_that_is_not_in_the_catalog_is_unavailable(tokens: ServiceToke
         create_rest_client(load(warn=False), "neutron", WsgiTransport(keystone), tokens).request("GET", "/x")
 
 
-def test_a_service_that_is_registered_after_the_login_is_found(tokens, keystone, later, monkeypatch):
+def test_a_service_that_is_registered_after_the_login_is_found(tokens, keystone, fake_clock, monkeypatch):
     client = create_rest_client(load(warn=False), "glance", WsgiTransport(keystone), tokens)
     with monkeypatch.context() as patch:
         patch.setattr(fake_keystone, "CATALOG", [row for row in fake_keystone.CATALOG if row["type"] != "image"])
@@ -146,5 +131,5 @@ def test_a_service_that_is_registered_after_the_login_is_found(tokens, keystone,
             with pytest.raises(EndpointNotFound):
                 client.url("")
     assert keystone.logins == 1
-    later.offset = CATALOG_MAX_AGE + 1
+    fake_clock.seconds = CATALOG_MAX_AGE + 1
     assert (client.url(""), keystone.logins) == ("http://image.test/One", 2)

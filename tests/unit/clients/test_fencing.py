@@ -30,6 +30,7 @@ def script(tmp_path):
     return write
 
 
+@pytest.mark.integration
 def test_an_agent_reads_its_options_and_a_command_gets_its_arguments_unchanged(fencing, script, tmp_path):
     program = script('cat >>seen; for word; do echo "[$word]"; done >>seen')
     devices = fencing(f"""
@@ -47,6 +48,7 @@ def test_an_agent_reads_its_options_and_a_command_gets_its_arguments_unchanged(f
     assert seen == ["ip=c1-bmc", "password=010", "lanplus=yes", "action=off", "[$(id) c1; x]"]
 
 
+@pytest.mark.integration
 def test_a_failure_is_reported_without_the_password(fencing, script):
     program = script("cat; printf '\\033[2J'; exit 1")
     (device,) = fencing(
@@ -58,6 +60,7 @@ def test_a_failure_is_reported_without_the_password(fencing, script):
     assert "hush" not in repr(device)
 
 
+@pytest.mark.integration
 def test_a_device_that_hangs_is_killed_with_its_children(fencing, script, tmp_path):
     program = script("sleep 600 & echo $! >child; wait")
     (device,) = fencing(f"hosts: [{{name: a, fence: [{{command: [{program}]}}]}}]", fence_timeout=1).list_devices("a")
@@ -76,6 +79,7 @@ def wait_until_ended(pid_file):
     wait_until(has_ended)
 
 
+@pytest.mark.integration
 def test_a_device_ends_with_a_conductor_that_is_killed(script, tmp_path):
     program, child = script("sleep 600 & echo $! >new; mv new child; wait"), tmp_path / "child"
     code = f"from kilonova.clients.fencing import Program; Program(({str(program)!r},), 600).power_off()"
@@ -116,6 +120,7 @@ def test_a_mistake_in_the_file_is_named_with_its_line(fencing, entry, cause):
     assert ("fencing.yaml:3: " in caught.value.text, cause in caught.value.text) == (True, True), caught.value.text
 
 
+@pytest.mark.integration
 def test_a_host_that_accepts_or_refuses_a_connection_responds_and_one_that_times_out_does_not(fencing):
     with socket.create_server(("127.0.0.1", 0), backlog=0) as server:
         checker = fencing(

@@ -16,7 +16,7 @@ from kilonova.clients.placement import (
     ProviderUsage,
 )
 from kilonova.clients.rest import RemoteUnavailable, TransportError
-from kilonova.core import clock, json
+from kilonova.core import json
 from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 
 REQUEST = {"allocations": {"rp1": {"resources": {"VCPU": 1}}}, "mappings": {"": ["rp1"]}}
@@ -25,21 +25,11 @@ CONSUMER = {"errors": [{"code": "placement.concurrent_update", "detail": "consum
 FULL = {"errors": [{"code": "placement.undefined_code", "detail": "Unable to allocate"}]}
 
 
-class SleepRecordingClock(clock.SystemClock):
-    """A clock that records sleeps instead of sleeping."""
-
-    def __init__(self) -> None:
-        self.naps: list[float] = []
-
-    def sleep(self, seconds: float) -> None:
-        self.naps.append(seconds)
-
-
 @pytest.fixture
-def naps() -> Any:
-    ours = SleepRecordingClock()
-    with clock.use(ours):
-        yield ours.naps
+def naps(fake_clock) -> list[float]:
+    slept = []
+    fake_clock.sleep = slept.append
+    return slept
 
 
 def claim(transport: ScriptedTransport, **options: Any) -> bool:

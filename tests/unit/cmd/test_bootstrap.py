@@ -159,6 +159,7 @@ def run(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureF
     return command
 
 
+@pytest.mark.integration
 def test_it_makes_what_is_missing_and_changes_only_what_was_asked_for(identity: str, run: Bootstrap) -> None:
     url, password = identity, PASSWORD
     who = variables(url, password)
@@ -188,12 +189,14 @@ def roles(session: Any) -> list[dict[str, Any]]:
     return [{"name": name} for name in access.role_names]
 
 
+@pytest.mark.integration
 def test_without_a_password_for_a_new_user_nothing_is_made(identity: str, run: Bootstrap) -> None:
     _, err = run(*URLS, code=1, **variables(identity))
     assert "new user nova needs a password" in err
     assert IdentityClient.of(identity).rows("services", name="nova") == []
 
 
+@pytest.mark.integration
 def test_a_cloud_is_found_where_the_openstack_command_finds_it(identity: str, run: Bootstrap, tmp_path: Path) -> None:
     auth = {
         "auth_url": identity,
@@ -251,6 +254,7 @@ def test_missing_credentials_are_reported(run: Bootstrap) -> None:
     assert "--os-cloud NAME" in run(code=1)[1]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("who", "words"),
     [
@@ -266,6 +270,7 @@ def test_rejected_credentials_are_reported_in_one_sentence(
     assert err.count("\n") == 1
 
 
+@pytest.mark.integration
 def test_a_service_that_does_not_answer_is_waited_for(run: Bootstrap, nowhere: str) -> None:
     _, err = run("--wait", "0.2", code=1, **variables(nowhere))
     waiting, failed = err.splitlines()
@@ -273,6 +278,7 @@ def test_a_service_that_does_not_answer_is_waited_for(run: Bootstrap, nowhere: s
     assert failed.startswith("kilonova: The identity service")
 
 
+@pytest.mark.integration
 def test_a_domain_that_is_not_there_is_named(identity: str, run: Bootstrap) -> None:
     _, err = run("--domain", "nowhere", "--service-password", "x", code=1, **variables(identity))
     assert "the domain nowhere" in err

@@ -5,23 +5,13 @@ from __future__ import annotations
 import argparse
 import socket
 import ssl
-from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 from kilonova.cmd.support import certificate, certificate_generation
 from kilonova.core import clock
-
-
-class FutureClock(clock.SystemClock):
-    """A clock that runs the given number of days ahead."""
-
-    def __init__(self, days: int) -> None:
-        self._days = timedelta(days=days)
-
-    def utcnow(self) -> datetime:
-        return super().utcnow() + self._days
+from tests.support.clock import AdjustableClock
 
 
 def test_it_is_kept_from_start_to_start_and_renewed_before_it_expires(tmp_path: Path) -> None:
@@ -29,7 +19,7 @@ def test_it_is_kept_from_start_to_start_and_renewed_before_it_expires(tmp_path: 
     first = made.file.read_bytes()
     assert certificate.ensure_generated(tmp_path / "tls", "127.0.0.1") == made
     assert made.file.read_bytes() == first
-    with clock.use(FutureClock(380)):
+    with clock.use(AdjustableClock(seconds=380 * 86400)):
         certificate.ensure_generated(tmp_path / "tls", "127.0.0.1")
     assert made.file.read_bytes() != first
 

@@ -145,6 +145,7 @@ def test_sync_of_one_kind_leaves_the_others(site: Site, kind: str) -> None:
     assert {row["state"] for row in shown} == {"up to date", "no tables: run `kilonova db sync`"}
 
 
+@pytest.mark.integration
 def test_a_database_that_fails_does_not_keep_the_others_from_being_synced(synced: Site) -> None:
     synced.run(
         "cell",
@@ -361,7 +362,7 @@ def test_a_host_that_reports_in_two_cells_is_a_collision(synced: Site) -> None:
 def put_server(site: Site, cell: str, host: str) -> None:
     """Insert a server row on the host, with only the mandatory columns."""
     must = [column for column in instances.c if not (column.nullable or column.primary_key or column.default)]
-    row = {column.name: 0 if isinstance(column.type, sa.Integer) else "x" for column in must}
+    row = {column.name: 0 if isinstance(column.type, sa.Integer) else "x" for column in must} | {"network_info": []}
     database = site.database(cell)
     with database.write() as connection:
         connection.execute(instances.insert(), row | {"uuid": ids.new_uuid(), "host": host, "vm_state": "active"})

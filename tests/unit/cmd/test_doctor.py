@@ -131,6 +131,7 @@ def test_hosts_are_not_tested_from_a_compute_host(tmp_path):
     assert_named(checks, "boot", "failure", "--config-file of a controller")
 
 
+@pytest.mark.integration
 def test_a_check_that_hangs_fails():
     report, ended = Report(0.01, lambda _: None), threading.Event()
     assert not report.check("hangs", "setting", ended.wait)
@@ -170,6 +171,7 @@ def test_an_old_version_is_named(version, result):
     assert (found.result.name, found.fix) == (result, None if result == "SUCCESS" else "Upgrade cinder")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("missing", "result", "setting"),
     [
@@ -189,6 +191,7 @@ def test_what_neutron_lacks_is_named(missing, result, setting):
     assert [(one.result.name, setting in one.fix) for one in report.findings if one.fix] == [(result, True)]
 
 
+@pytest.mark.integration
 def test_a_misspelt_driver_fails(tmp_path):
     check = doctor(tmp_path, [], "[DEFAULT]\ncompute_driver = libvirt.LibvirtDrivr")["configuration"]
     assert check["result"] == "failure"
@@ -202,6 +205,7 @@ def test_an_empty_name_is_a_usage_error(tmp_path, capsys, option):
     assert f"{option} needs a name" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("form", ["text", "json"])
 def test_an_output_that_is_closed_is_no_mere_warning(tmp_path, form):
     reader, writer = os.pipe()

@@ -15,6 +15,7 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import credentials, state_dir
 from kilonova.cmd.support.client_files import write_client_files
 
+pytestmark = pytest.mark.integration
 Run = Callable[..., subprocess.CompletedProcess[str]]
 PASSWORD = "it's  $HOME `id` \\' \"x\" \\"
 

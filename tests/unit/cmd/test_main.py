@@ -9,6 +9,7 @@ import pytest
 from kilonova.cmd.main import COMMANDS, main
 
 
+@pytest.mark.integration
 def test_help_names_every_command_and_imports_none(capsys: pytest.CaptureFixture[str]) -> None:
     program = (
         "import sys\nfrom kilonova.cmd.main import main\n"

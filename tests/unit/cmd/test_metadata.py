@@ -16,6 +16,7 @@ from kilonova.http.transport import SocketTransport
 from kilonova.sql.engine import Database
 
 
+@pytest.mark.integration
 def test_it_serves_what_needs_no_server_and_warns_of_an_empty_secret(tmp_path: Path) -> None:
     pytest.importorskip("oslo_messaging")
     api = Database(f"sqlite:///{tmp_path}/api.db")

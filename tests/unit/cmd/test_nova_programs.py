@@ -350,6 +350,7 @@ def test_kilonovas_own_file_has_precedence_for_nova_manage(nova):
     assert "own.db" in nova.run("api_db sync")
 
 
+@pytest.mark.integration
 def test_options_of_a_proxy_come_from_the_files_and_the_command_line(nova, monkeypatch):
     def serve(service, conf, findings, *_):
         seen.append((service, conf.vnc.novncproxy_port, conf.http.cert_file, conf.log_file, findings.warnings))
@@ -380,6 +381,7 @@ def test_a_service_refuses_what_it_cannot_do(nova, monkeypatch, name, line, text
     assert text in nova.err
 
 
+@pytest.mark.integration
 def test_scripts_are_created_on_request_and_follow_the_interpreter(nova, monkeypatch):
     directory, python = nova.home / "bin", nova.home / "with space"
     assert nova.run(f"nova-commands {directory}", 0, main).count(": created") == len(NAMES)

@@ -159,6 +159,7 @@ def test_a_warning_alone_is_not_a_failure(capsys: pytest.CaptureFixture[str]) ->
     assert json.loads(capsys.readouterr().out)[0]["result"] == "Warning"
 
 
+@pytest.mark.integration
 def test_without_credentials_or_an_identity_service_only_the_database_is_audited_and_that_is_said(
     site: Site, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,6 +42,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("case", REFUSALS)
 def test_a_refusal_says_why_and_changes_nothing(case: str, state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     known, command, words = REFUSALS[case]
@@ -62,6 +63,7 @@ def test_a_planted_socket_directory_is_not_used(state: Path, capsys: pytest.Capt
     assert "is not a private directory of this user" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 def test_all_problems_of_the_machine_are_reported_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -94,6 +96,7 @@ def test_the_user_follows_from_the_image(image: dict[str, str], user: str) -> No
     assert ssh.get_login_user(image) == user
 
 
+@pytest.mark.integration
 def test_a_simulated_cloud_imports_nothing_for_qemu_guests() -> None:
     code = "import sys, kilonova.cmd.cloud.up, kilonova.all_in_one.up_process; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()

@@ -93,6 +93,7 @@ def refusal(capsys: pytest.CaptureFixture[str], command: str) -> str:
     return said.err
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("command", "make", "part"), REFUSED, ids=[part for _, _, part in REFUSED])
 def test_a_command_is_refused(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, command: str, make: Callable[[Path], object], part: str
@@ -104,6 +105,7 @@ def test_a_command_is_refused(
     assert made <= {"lock", "state.json"}  # by which a later start knows the directory
 
 
+@pytest.mark.integration
 def test_a_port_that_is_taken_is_named(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -118,6 +120,7 @@ def test_a_cloud_may_open_as_many_files_as_it_needs(
     assert "the limit is 64: raise it" in refusal(capsys, "up")
 
 
+@pytest.mark.integration
 def test_a_cloud_that_cannot_be_built_says_what_is_missing(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -132,6 +135,7 @@ def test_a_cloud_that_cannot_be_built_says_what_is_missing(
     assert "cannot start: the system is out of memory" in refusal(capsys, command)
 
 
+@pytest.mark.integration
 def test_a_cloud_that_does_not_stop_keeps_its_directory(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

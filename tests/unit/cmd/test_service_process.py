@@ -114,6 +114,7 @@ def test_an_address_that_is_taken_is_named_and_the_service_stopped() -> None:
     assert service.state == "stopped"
 
 
+@pytest.mark.integration
 @pytest.mark.background_errors
 def test_a_reloadable_service_reloads_on_each_request(caplog: pytest.LogCaptureFixture) -> None:
     asked, done = threading.Event(), threading.Semaphore(0)
@@ -141,6 +142,7 @@ sys.exit(service_process.run("scheduler", argparse.Namespace(config_file=[]), ma
 """
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("kind", "said", "code"), [("reloads", "again", 0), ("other", "", -signal.SIGHUP)])
 def test_sighup_reloads_reloadable_services_and_stops_the_others(kind: str, said: str, code: int) -> None:
     command = [sys.executable, "-c", SERVICE, kind]

@@ -7,13 +7,14 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.integration
 # Without its periodic tasks the agent never becomes ready, and `up` would wait for that.
 UP_WITH_A_FAILING_THREAD = """
-from kilonova.agent import periodic
+from kilonova.core.concurrency import periodic
 from kilonova.cmd.main import script
-from kilonova.all_in_one import all_in_one
-all_in_one._READY_TIMEOUT = 3600
-periodic.PeriodicTasks._loop = lambda self, thread: 1 / (thread != "agent-timetable")
+from kilonova.all_in_one import assembly
+assembly._READY_TIMEOUT = 3600
+periodic.PeriodicTasks.run_due = lambda self, thread: 1 / (thread != "agent-timetable")
 script()
 """
 

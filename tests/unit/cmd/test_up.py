@@ -14,6 +14,7 @@ import yaml
 
 from kilonova.cmd.support.state_dir import format_down_command
 
+pytestmark = pytest.mark.integration
 Run = Callable[..., subprocess.CompletedProcess[str]]
 Start = Callable[..., "subprocess.Popen[str]"]
 

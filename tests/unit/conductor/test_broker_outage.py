@@ -11,6 +11,7 @@ from kilonova.db.queries import compute_nodes, hosts, services
 from tests.unit.conductor.harness import ConductorHarness
 from tests.workflows.harness import jumping_clock
 
+pytestmark = pytest.mark.integration
 DOWN_TIME, GRACE_PERIOD, CHECK = 6.0, 30.0, 1.0
 HOSTS = set("abcdefghij")
 
@@ -60,8 +61,7 @@ def made(cell, api):
         made = Cell(cell, api)
         yield made
         made.broker.set()
-        if made.monitor._probe is not None:
-            made.monitor._probe.join()
+        made.monitor._probe.close(60)
 
 
 def test_hosts_stay_up_during_an_outage_and_for_as_long_as_more_of_them_reconnect(made):

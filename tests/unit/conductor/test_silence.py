@@ -8,7 +8,7 @@ from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.ha.silence import Silence
 from kilonova.core import clock
 from kilonova.db.queries.host_recoveries import Heartbeat
-from tests.workflows.harness import JumpingClock
+from tests.support.clock import AdjustableClock
 
 
 class Cell:
@@ -32,7 +32,7 @@ class Cell:
 
 @pytest.fixture
 def time():
-    with clock.use(jumping := JumpingClock()):
+    with clock.use(jumping := AdjustableClock()):
         yield jumping
 
 
@@ -95,6 +95,6 @@ def test_a_fault_of_the_conductor_restarts_the_down_time(time, fault):
     if fault == "stall":
         time.sleep(30)
     else:
-        time._start += timedelta(seconds=3600 if fault == "jump forward" else -3600)
+        time.start += timedelta(seconds=3600 if fault == "jump forward" else -3600)
     assert not cell.silence.is_fresh
     assert (cell.run(60), cell.run(2)) == ([], [0])

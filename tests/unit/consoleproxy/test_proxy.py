@@ -24,6 +24,8 @@ from kilonova.db.queries.console_tokens import ConsoleToken
 from tests.support.waiting import wait_until
 from tests.unit.http.raw_http import listening
 
+pytestmark = pytest.mark.integration
+
 
 class Echo(socketserver.StreamRequestHandler):
     def handle(self) -> None:
@@ -103,7 +105,6 @@ def test_the_number_of_open_consoles_is_limited(port: int) -> None:
     wait_until(lambda: opens(port, "long"))
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(
     ("method", "path", "status", "kind"),
     [

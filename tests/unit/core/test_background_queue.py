@@ -2,9 +2,12 @@ from __future__ import annotations
 
 import threading
 
+import pytest
+
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 
 
+@pytest.mark.integration
 def test_a_pause_limits_the_rate_and_ends_when_the_queue_closes() -> None:
     batches: list[list[int]] = []
     begun = threading.Event()

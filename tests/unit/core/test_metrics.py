@@ -51,6 +51,7 @@ def test_meters_of_one_process_do_not_see_each_other() -> None:
     assert (read_samples(one)["wait_seconds_count", ""], read_samples(other)["wait_seconds_count", ""]) == (1, 0)
 
 
+@pytest.mark.integration
 def test_threads_lose_nothing_during_the_first_scrape() -> None:
     meters, begin = Meters(ROWS), threading.Barrier(5)
 
@@ -91,6 +92,7 @@ def run(code: str, **environ: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("on", [True, False])
 def test_the_library_is_imported_only_if_metrics_are_enabled(on: bool) -> None:
     assert run(LAZY.format(on=on)) == str(on)
@@ -109,6 +111,7 @@ if {looks}:
 """
 
 
+@pytest.mark.integration
 def test_any_of_several_processes_answers_for_all(tmp_path: Path) -> None:
     where = {DIRECTORY: str(tmp_path)}
     run(AMONG_OTHERS.format(hens=3, eggs=2, looks=False), **where)

@@ -13,6 +13,8 @@ from kilonova.core.context import Context, current
 from kilonova.core.errors import Unavailable
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.integration
+
 
 def test_no_more_threads_than_its_size_and_all_work_is_done() -> None:
     pool, seen, together = Pool("sized", 3), [], threading.Barrier(3)

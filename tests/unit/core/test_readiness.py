@@ -25,6 +25,7 @@ def test_a_process_needs_all_required_checks_and_one_redundant_check(required, r
     assert (report.ready, list(report.results.values())) == (ready, required + redundant)
 
 
+@pytest.mark.integration
 def test_a_probe_that_hangs_fails_and_is_not_repeated_until_it_returns(monkeypatch):
     monkeypatch.setattr(readiness, "TIMEOUT", 0.05)
     monkeypatch.setattr(readiness, "MAX_AGE", 0)
@@ -42,6 +43,7 @@ def test_a_probe_that_hangs_fails_and_is_not_repeated_until_it_returns(monkeypat
     wait_until(lambda: checks.run().ready)
 
 
+@pytest.mark.integration
 def test_a_recent_result_is_reused(monkeypatch):
     results = iter([OK, UNREACHABLE])
     checks = Readiness(lambda: [Check("database", lambda: next(results))])
@@ -51,6 +53,7 @@ def test_a_recent_result_is_reused(monkeypatch):
     assert not checks.run().ready
 
 
+@pytest.mark.integration
 def test_the_error_of_a_probe_is_only_in_the_log(caplog):
     def fail():
         raise RuntimeError("at db.internal")

@@ -11,6 +11,7 @@ import pytest
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 
+pytestmark = pytest.mark.integration
 LONG = 20.0  # seconds, more than any machine needs
 
 

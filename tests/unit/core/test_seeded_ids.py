@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from kilonova.core import ids
 from kilonova.core.context import Context
 
@@ -22,10 +24,12 @@ def drawn(disturb: bool) -> list[str]:
         ids.seed(None)
 
 
+@pytest.mark.integration
 def test_other_threads_do_not_change_what_a_seed_gives() -> None:
     assert drawn(disturb=True) == drawn(disturb=False)
 
 
+@pytest.mark.integration
 def test_other_threads_keep_the_systems_randomness() -> None:
     ids.seed(7)
     try:

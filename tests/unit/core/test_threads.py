@@ -14,6 +14,7 @@ from kilonova.core.concurrency import threads
 from tests.support.waiting import TIMEOUT
 
 
+@pytest.mark.integration
 @pytest.mark.background_errors
 @pytest.mark.parametrize("error", [ValueError, MemoryError, SystemExit])
 def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: type[BaseException]) -> None:
@@ -48,11 +49,13 @@ except threads.ProcessMustEnd as error:
 """
 
 
+@pytest.mark.integration
 def test_a_thread_that_cannot_go_on_ends_the_process_with_a_sentence() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=30, check=True)
     assert done.stdout == "Kilonova ends, because it cannot go on: the nest is gone.\n"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("error", "raised"), [(ValueError("no grain"), ValueError), (SystemExit(0), RuntimeError)])
 def test_a_thread_that_fails_interrupts_a_start_up_that_waits(error, raised, monkeypatch) -> None:
     monkeypatch.setattr(threads, "_fatal", [])

@@ -6,6 +6,8 @@ import threading
 from datetime import datetime, timedelta
 from typing import Any
 
+import pytest
+
 from kilonova.core import ids
 from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.db.queries import decisions
@@ -86,6 +88,7 @@ def test_decisions_older_than_the_age_go_however_few_there_are(api: Database) ->
     assert [row.created_at for row in decisions.list_summaries(api, DecisionFilter(), 5)] == [AT + timedelta(hours=2)]
 
 
+@pytest.mark.integration
 def test_several_schedulers_write_and_prune_at_once(api: Database) -> None:
     failed: list[BaseException] = []
 

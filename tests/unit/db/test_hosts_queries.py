@@ -1,8 +1,5 @@
 from __future__ import annotations
 
-from collections.abc import Iterator
-from datetime import datetime, timedelta
-
 import pytest
 import sqlalchemy as sa
 
@@ -14,26 +11,6 @@ from kilonova.sql.engine import Database
 from tests.sql_statements import recorded
 from tests.unit.conftest import CELL
 from tests.unit.db.sample_rows import node, nodes
-
-
-class ManualClock(clock.SystemClock):
-    """A clock that stands still until it is moved."""
-
-    def __init__(self) -> None:
-        self.moment, self.seconds = datetime(2030, 1, 1), 0.0
-
-    def utcnow(self) -> datetime:
-        return self.moment + timedelta(seconds=self.seconds)
-
-    def monotonic(self) -> float:
-        return self.seconds
-
-
-@pytest.fixture
-def time() -> Iterator[ManualClock]:
-    made = ManualClock()
-    with clock.use(made):
-        yield made
 
 
 def count(cell: Database, table: sa.Table) -> int:
@@ -76,16 +53,16 @@ def test_a_host_that_comes_with_another_agent_belongs_to_it(cell: Database) -> N
     assert found.agent == "a2"
 
 
-def test_a_host_cannot_be_taken_over_until_its_agent_is_down(cell: Database, time: ManualClock) -> None:
+def test_a_host_cannot_be_taken_over_until_its_agent_is_down(cell: Database, fake_clock) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
-    time.seconds = 60
+    fake_clock.seconds = 60
     hosts.record_heartbeat(cell, "a1", 1)
-    time.seconds = 119
+    fake_clock.seconds = 119
     done = hosts.register(cell, "a2", 1, 74, nodes("h1", "h2"), down_time=60)
     assert (done.new, done.refused, done.others) == (("h2",), ("h1",), (("h1", "a1"),))
     with cell.read() as connection:
         assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 1, True, alive=True)
-    time.seconds = 121
+    fake_clock.seconds = 121
     done = hosts.register(cell, "a2", 1, 74, nodes("h1", "h2"), down_time=60)
     assert (done.new, done.refused, done.others) == ((), (), ())
     with cell.read() as connection:
@@ -132,37 +109,37 @@ def test_a_heartbeat_of_a_new_epoch_is_a_restart_and_of_an_old_epoch_is_refused(
     assert count(cell, services) == 2
 
 
-def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: Database, time: ManualClock) -> None:
+def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: Database, fake_clock) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1", "h2"))
     assert hosts.check_host_count(cell, "a1", 2)
-    time.seconds = 30
+    fake_clock.seconds = 30
     assert not hosts.check_host_count(cell, "a1", 1)
     assert hosts.register(cell, "a1", 1, 74, nodes("h1")).new == ()
     assert hosts.check_host_count(cell, "a1", 1)
-    time.seconds = 95
+    fake_clock.seconds = 95
     hosts.record_heartbeat(cell, "a1", 1)
     with cell.read() as connection:
         up = {row.host: row.is_up(clock.utcnow(), 60) for row in list_services(connection)}
     assert up == {"h1": True, "h2": False}
 
 
-def test_the_agent_of_a_host_is_up_while_it_sends_heartbeats(cell: Database, time: ManualClock) -> None:
+def test_the_agent_of_a_host_is_up_while_it_sends_heartbeats(cell: Database, fake_clock) -> None:
     hosts.register(cell, "a1", 5, 74, nodes("h1"))
     with cell.read() as connection:
         assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 5, True, alive=True)
-        time.seconds = 61
+        fake_clock.seconds = 61
         assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 5, False, alive=False)
         assert hosts.find_agent(connection, "elsewhere", 60) is None
 
 
-def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, time: ManualClock) -> None:
+def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, fake_clock) -> None:
     directory = hosts.AgentDirectory(lambda: (cell,), 60)
     assert directory.find_agent("h1") is None
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
     assert directory.find_agent("h1") == hosts.HostAgent("a1", 1, True, alive=True)
     hosts.register(cell, "a2", 1, 74, nodes("h1"))
     assert directory.find_agent("h1") == hosts.HostAgent("a1", 1, True, alive=True)
-    time.seconds = 11
+    fake_clock.seconds = 11
     assert directory.find_agent("h1") == hosts.HostAgent("a2", 1, True, alive=True)
     hosts.register(cell, "a3", 1, 74, nodes("h1"))
     directory.clear_cache()

@@ -81,6 +81,7 @@ def at_once(work: Callable[[int], str]) -> Counter[str]:
         return Counter(pool.map(work, range(CROWD)))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("limit", [0, LIMIT])
 def test_the_first_requests_of_a_project_come_at_once_and_do_not_exceed_its_quota(api: Database, limit: int) -> None:
     def create(number: int) -> str:
@@ -97,6 +98,7 @@ def test_the_first_requests_of_a_project_come_at_once_and_do_not_exceed_its_quot
     assert used(api) == [Usage(limit, 2 * limit, 64 * limit)]
 
 
+@pytest.mark.integration
 def test_creates_deletes_and_corrections_at_once_leave_the_usage_right(api: Database) -> None:
     with api.write() as connection:
         old = insert(connection, "u", CROWD)

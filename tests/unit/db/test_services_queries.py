@@ -1,12 +1,11 @@
 from __future__ import annotations
 
-from datetime import datetime, timedelta
-
 import pytest
 
 from kilonova.core import clock, liveness
 from kilonova.db.queries import hosts, services
 from kilonova.sql.engine import Database
+from tests.support.clock import AdjustableClock
 from tests.unit.db.sample_rows import nodes
 
 OWN = {"nova-conductor": "conductor", "nova-scheduler": "scheduler"}
@@ -40,19 +39,9 @@ def test_services_are_listed_by_host_and_binary(full: Database) -> None:
         assert list(services.get_by_host(connection, ["h2", "ctl", "none"])) == ["h2"]
 
 
-class FutureClock(clock.SystemClock):
-    """The machine's clock, 61 seconds on."""
-
-    def utcnow(self) -> datetime:
-        return super().utcnow() + timedelta(seconds=61)
-
-    def monotonic(self) -> float:
-        return super().monotonic() + 61
-
-
 def test_a_compute_service_is_up_by_its_agents_heartbeat(full: Database) -> None:
     assert find(full).is_up(clock.utcnow(), 60)
-    with clock.use(FutureClock()):
+    with clock.use(AdjustableClock(seconds=61)):
         assert not find(full).is_up(clock.utcnow(), 60)
     hosts.record_heartbeat(full, "a1", 1)
     found = find(full)

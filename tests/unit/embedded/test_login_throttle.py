@@ -32,6 +32,7 @@ def test_an_account_that_waits_is_forgotten_after_as_many_failures_as_are_kept_a
         wrong(throttle)
 
 
+@pytest.mark.integration
 def test_guesses_sent_at_the_same_time_are_no_more_than_others() -> None:
     throttle, together = LoginThrottle(), threading.Barrier(20)
     answers: list[bool | None] = []

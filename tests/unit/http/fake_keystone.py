@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
-from kilonova.core import json
+from kilonova.core import clock, json
 
 URL = "http://identity.test/identity"
 CREDENTIALS = {
@@ -88,7 +88,7 @@ def token(
     user: str | None, *, roles: tuple[str, ...] = ("member",), seconds: float = 3600, **more: Any
 ) -> dict[str, Any]:
     """A project-scoped token body that ends in so many seconds."""
-    now = datetime.now(UTC)
+    now = clock.utcnow()
     return {
         "methods": ["password"],
         "user": {"id": user, "name": user, "domain": {"id": "default", "name": "Default"}},

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from kilonova.conf.load import load
-from kilonova.core import clock
 from kilonova.core.context import Context, current
 from kilonova.http.auth import CACHE_SECONDS, IDENTITY_HEADERS, Auth, TokenCache
 from kilonova.http.transport import WsgiTransport
@@ -30,22 +29,6 @@ def ask(auth: Auth, method: str = "GET", /, **headers: str) -> dict[str, Any]:
     refusal = auth.authenticate(environ)
     found = {name: environ[name] for name in IDENTITY_HEADERS if name in environ}
     return {"refused": refusal.status} if refusal else found
-
-
-class OffsetClock(clock.SystemClock):
-    """The machine's clock, moved forward by hand."""
-
-    offset = 0.0
-
-    def monotonic(self) -> float:
-        return super().monotonic() + self.offset
-
-
-@pytest.fixture
-def later() -> Any:
-    moved = OffsetClock()
-    with clock.use(moved):
-        yield moved
 
 
 def test_a_good_token_gives_the_identity_headers(auth: Auth, keystone: Keystone) -> None:
@@ -81,23 +64,23 @@ def test_an_expired_token_proves_nothing(auth: Auth, keystone: Keystone) -> None
     assert ask(auth, x_auth_token="t") == {}
 
 
-def test_a_token_is_checked_again_after_a_minute(auth: Auth, keystone: Keystone, later: OffsetClock) -> None:
+def test_a_token_is_checked_again_after_a_minute(auth: Auth, keystone: Keystone, fake_clock) -> None:
     keystone.tokens["t"] = token("u1")
     ask(auth, x_auth_token="t")
-    later.offset = CACHE_SECONDS - 1
+    fake_clock.seconds = CACHE_SECONDS - 1
     ask(auth, x_auth_token="t")
     assert keystone.validations == ["t"]
-    later.offset = CACHE_SECONDS + 1
+    fake_clock.seconds = CACHE_SECONDS + 1
     ask(auth, x_auth_token="t")
     assert keystone.validations == ["t", "t"]
 
 
-def test_a_token_is_not_remembered_beyond_its_end(auth: Auth, keystone: Keystone, later: OffsetClock) -> None:
+def test_a_token_is_not_remembered_beyond_its_end(auth: Auth, keystone: Keystone, fake_clock) -> None:
     keystone.tokens["t"] = token("u1", seconds=20)
     ask(auth, x_auth_token="t")
     keystone.tokens["t"] = token("u1", seconds=-1)
     auth._tokens.clear()
-    later.offset = 21
+    fake_clock.seconds = 21
     assert ask(auth, x_auth_token="t") == {}
 
 

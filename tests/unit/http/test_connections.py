@@ -16,6 +16,7 @@ from kilonova.core import clock
 from kilonova.http.server.settings import ServerSettings, create_tls_context
 from tests.unit.http.raw_http import ask, client, listening, until_closed
 
+pytestmark = pytest.mark.integration
 GET = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 END = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
@@ -86,7 +87,6 @@ def test_one_address_cannot_take_the_room_of_others(app: App) -> None:
         assert [is_open(one) for one in crowd] == [False, True, True]
 
 
-@pytest.mark.integration
 def test_an_answer_that_nobody_takes_is_given_up(app: App) -> None:
     with listening(app, ServerSettings(transfer_seconds=1)) as port:
         reading = client(port, GET.replace(b" /", b" /large", 1))
@@ -95,7 +95,6 @@ def test_an_answer_that_nobody_takes_is_given_up(app: App) -> None:
         assert len(until_closed(reading)) < 50_000_000
 
 
-@pytest.mark.integration
 def test_a_client_that_reads_at_its_own_pace_gets_everything(app: App) -> None:
     with listening(app, ServerSettings(transfer_seconds=10)) as port:
         reading = client(port, END.replace(b" /", b" /large", 1))

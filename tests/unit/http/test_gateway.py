@@ -17,6 +17,7 @@ from kilonova.http.server.settings import ServerSettings
 from tests.support.waiting import wait_until
 from tests.unit.http.raw_http import ask, client, listening, until_closed
 
+pytestmark = pytest.mark.integration
 STREAMED = Router((Op("PUT", "/files/{id}", lambda _: None, stream=True),))
 END = b"Host: x\r\nConnection: close\r\n\r\n"
 CHUNKED = b"Host: x\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n"

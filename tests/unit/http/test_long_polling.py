@@ -20,6 +20,8 @@ from kilonova.http.server.settings import ServerSettings
 from tests.support.waiting import wait_until
 from tests.unit.http.raw_http import client, listening, until_closed
 
+pytestmark = pytest.mark.integration
+
 
 class SampleService:
     """A single-threaded sample service. Its resources are plums, and ripening is their running task."""

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from kilonova.conf.load import load
-from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.http.policy import (
     RELOAD_SECONDS,
@@ -154,20 +153,6 @@ def test_an_administrator_is_who_the_rule_says(tmp_path: Path) -> None:
     assert [changed.is_admin(ctx) for ctx in (admin, boss)] == [False, True]
 
 
-class OffsetClock(clock.SystemClock):
-    offset = 0.0
-
-    def monotonic(self) -> float:
-        return super().monotonic() + self.offset
-
-
-@pytest.fixture
-def later() -> Any:
-    moved = OffsetClock()
-    with clock.use(moved):
-        yield moved
-
-
 def rewrite(path: Path, text: str) -> None:
     """Write with a time of change that is seen however coarse the file system's clock is."""
     path.write_text(text)
@@ -175,22 +160,22 @@ def rewrite(path: Path, text: str) -> None:
     os.utime(path, (changed, changed))
 
 
-def test_a_changed_file_counts_after_five_seconds(tmp_path: Path, later: OffsetClock) -> None:
+def test_a_changed_file_counts_after_five_seconds(tmp_path: Path, fake_clock) -> None:
     policy = build_policy(tmp_path, '"os_compute_api:servers:create": "@"\n')
     nobody = Context(user_id="u", project_id="p", overwrite=False)
     assert policy.allowed("os_compute_api:servers:create", nobody) is True
     rewrite(tmp_path / "policy.yaml", '"os_compute_api:servers:create": "!"\n')
     policy.is_admin(nobody)
     assert policy.allowed("os_compute_api:servers:create", nobody) is True
-    later.offset = RELOAD_SECONDS + 1
+    fake_clock.seconds = RELOAD_SECONDS + 1
     policy.is_admin(nobody)
     assert policy.allowed("os_compute_api:servers:create", nobody) is False
 
 
-def test_a_file_that_breaks_leaves_the_rules_as_they_were(tmp_path: Path, later: OffsetClock) -> None:
+def test_a_file_that_breaks_leaves_the_rules_as_they_were(tmp_path: Path, fake_clock) -> None:
     policy = build_policy(tmp_path, '"os_compute_api:servers:create": "!"\n')
     rewrite(tmp_path / "policy.yaml", '"os_compute_api: [unfinished\n')
-    later.offset = RELOAD_SECONDS + 1
+    fake_clock.seconds = RELOAD_SECONDS + 1
     admin = Context(user_id="u", project_id="p", roles=["admin"], overwrite=False)
     assert policy.is_admin(admin) is True
     assert policy.allowed("os_compute_api:servers:create", admin) is False

@@ -13,6 +13,7 @@ import pytest
 from kilonova.http.server.settings import ServerSettings
 from tests.unit.http.raw_http import ask, client, listening, until_closed
 
+pytestmark = pytest.mark.integration
 CHUNKED = b"POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n"
 
 

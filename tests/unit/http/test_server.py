@@ -14,6 +14,8 @@ from kilonova.core import clock
 from kilonova.http.server.server import HttpServer
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.integration
+
 
 class App:
     """Answers `/` at once, and `/slow` when it is told to."""

@@ -77,6 +77,7 @@ def service(request: pytest.FixtureRequest, application: Application) -> Iterato
     thread.join()
 
 
+@pytest.mark.integration
 def test_everything_of_a_request_arrives_and_of_the_answer_comes_back(service: tuple[Transport, str]) -> None:
     transport, base = service
     headers = {"X-Auth-Token": "t", "Content-Type": "application/json"}
@@ -96,11 +97,13 @@ def test_everything_of_a_request_arrives_and_of_the_answer_comes_back(service: t
     }
 
 
+@pytest.mark.integration
 def test_a_request_without_a_body_has_none(service: tuple[Transport, str]) -> None:
     transport, base = service
     assert json.loads(transport.send("GET", f"{base}/x", {}, None)[2])["body"] == ""
 
 
+@pytest.mark.integration
 def test_an_answer_in_pieces_comes_in_pieces_and_whole(
     service: tuple[Transport, str], application: Application
 ) -> None:
@@ -111,12 +114,14 @@ def test_an_answer_in_pieces_comes_in_pieces_and_whole(
     assert application.closed == 2
 
 
+@pytest.mark.integration
 def test_a_redirect_is_an_answer(service: tuple[Transport, str]) -> None:
     transport, base = service
     status, headers, _ = transport.send("GET", f"{base}/redirect", {}, None)
     assert (status, headers["location"]) == (302, "/elsewhere")
 
 
+@pytest.mark.integration
 def test_no_call_is_made_inside_a_transaction(service: tuple[Transport, str], tmp_path: Any) -> None:
     transport, base = service
     database = Database(f"sqlite:///{tmp_path}/x.db")
@@ -129,6 +134,7 @@ def test_no_call_is_made_inside_a_transaction(service: tuple[Transport, str], tm
     database.dispose()
 
 
+@pytest.mark.integration
 def test_the_caller_keeps_its_context_when_the_service_sets_another(service: tuple[Transport, str]) -> None:
     transport, base = service
     mine = Context(user_id="me")
@@ -146,6 +152,7 @@ def test_an_application_that_breaks_is_no_answer(application: Application) -> No
         WsgiTransport(application).send("GET", "http://x/broken", {}, None)
 
 
+@pytest.mark.integration
 def test_a_closed_port_is_no_answer() -> None:
     with make_server("127.0.0.1", 0, lambda *_: []) as server:
         port = server.server_port

@@ -13,6 +13,7 @@ from kilonova.core.concurrency import host_waits
 from kilonova.http.server.worker_pool import WorkerPool
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.integration
 LONG = 0.05
 
 

@@ -67,6 +67,7 @@ def test_dedicated_cpus_are_the_pinned_cpus_of_the_guest() -> None:
     assert meta_data(GuestData(server("s"), "cell", extra, (), None, b""))["dedicated_cpus"] == [1, 3]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("host", ["answers", "fails", "hangs"])
 def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
     host: str, monkeypatch: pytest.MonkeyPatch

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from kilonova.clients.rest import Body, FixedToken, RestClient, TransportError
 from kilonova.core import clock
 from kilonova.metadata.dynamic_vendor_data import VendorService, VendorServices
+from tests.support.clock import AdjustableClock
 
 SERVER = {"instance-id": "s"}
 
@@ -29,17 +30,8 @@ class FailingTransport:
         raise AssertionError("no stream is needed")
 
 
-class OffsetClock(clock.SystemClock):
-    """A clock that can be put forward."""
-
-    ahead = 0.0
-
-    def monotonic(self) -> float:
-        return super().monotonic() + self.ahead
-
-
 def test_one_guest_in_ten_seconds_tries_a_service_that_has_failed_three_times() -> None:
-    line, time = FailingTransport(), OffsetClock()
+    line, time = FailingTransport(), AdjustableClock()
     service = VendorService("v", RestClient("v", "http://v", line, FixedToken("t")), "/")
     with clock.use(time):
         for _ in range(9):
@@ -47,6 +39,6 @@ def test_one_guest_in_ten_seconds_tries_a_service_that_has_failed_three_times() 
         assert line.sent == 4
         line.up = True
         assert VendorServices([service]).fetch(SERVER) == {"v": {}}, "it is not asked"
-        time.ahead += 11
+        time.seconds += 11
         assert [VendorServices([service]).fetch(SERVER) for _ in range(2)] == [{"v": 1}] * 2
     assert line.sent == 6

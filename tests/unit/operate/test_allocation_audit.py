@@ -19,8 +19,8 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.operate.allocation_audit import AllocationAuditor, Mismatch
 from kilonova.operate.placement import allocations_by_host
 from kilonova.placement.app import make_app
-from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
+from tests.databases import create_sqlite
 
 SMALL = EmbeddedFlavor("small", 2, 512, 10, 0, 0, ())
 FITS = {"VCPU": 2, "MEMORY_MB": 512, "DISK_GB": 10}
@@ -104,8 +104,7 @@ class AuditHarness:
 
 @pytest.fixture
 def scene(tmp_path: Path) -> Iterator[AuditHarness]:
-    database = Database(f"sqlite:///{tmp_path}/placement.db")
-    prepare(database)
+    database = create_sqlite(tmp_path / "placement.db", "placement")
     app = make_app(database)
 
     def as_admin(environ: dict[str, Any], start_response: Any) -> Any:

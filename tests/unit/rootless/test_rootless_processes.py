@@ -13,6 +13,7 @@ from kilonova.rootless import processes
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
 
+@pytest.mark.integration
 def test_a_process_that_only_has_the_recorded_id_is_left_alone(tmp_path: Path) -> None:
     record = tmp_path / "record"
     processes.start(["sleep", "60"], record, tmp_path / "log", os.environ)

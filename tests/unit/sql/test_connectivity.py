@@ -22,6 +22,7 @@ def closed_port() -> int:
         return int(probe.getsockname()[1])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("dialect", ["postgresql", "mysql"])
 def test_without_patience_a_server_that_is_not_there_is_one_sentence_without_the_password(dialect: str) -> None:
     database = Database(f"{dialect}://u:secret@127.0.0.1:{closed_port()}/d")

@@ -83,6 +83,7 @@ def test_a_new_database_gets_every_table_its_seed_and_the_newest_stamp(scripts: 
     assert rows(database, "SELECT name, colour FROM parents") == [("Eve", None)]
 
 
+@pytest.mark.integration
 def test_making_a_new_database_does_not_load_alembic(tmp_path: Path) -> None:
     program = (
         "import sys\nfrom kilonova.sql import migrate\nfrom kilonova.sql.engine import Database\n"
@@ -142,6 +143,7 @@ def test_tables_whose_making_was_cut_short_are_completed(scripts: Path, database
     assert set(sa.inspect(database._reader).get_table_names()) == {"alembic_version", "children", "parents"}
 
 
+@pytest.mark.integration
 def test_several_may_prepare_one_database_at_once(scripts: Path, database: Database) -> None:
     failures: list[BaseException] = []
 
@@ -191,6 +193,7 @@ migrate.build_template(types.new_metadata(), "kilonova.embedded.network.migratio
 """
 
 
+@pytest.mark.integration
 def test_a_template_that_does_not_fit_into_memory_raises_memory_error():
     command = [sys.executable, "-c", WITHOUT_MEMORY]  # SQLite's limit cannot be raised again
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)

@@ -23,6 +23,7 @@ from kilonova.sql.types import new_metadata
 from tests.databases import CLOUD, EMBEDDED, KINDS
 from tests.deploy.temporary_databases import databases
 
+pytestmark = pytest.mark.integration
 STARTS: dict[str, Callable[[Database], None]] = {
     "api": prepare_api, "cell": prepare_cell, "placement": prepare_placement,
     **{name: partial(open_tables, metadata=CLOUD[name], service=name) for name in EMBEDDED},

@@ -24,6 +24,7 @@ def count(database):
         return connection.execute(sa.text("SELECT count(*) AS n FROM numbers")).scalar(), database.in_use
 
 
+@pytest.mark.integration
 def test_only_the_thread_of_the_transaction_shares_its_connection(database):
     with database.write() as connection, ThreadPoolExecutor(1) as pool:
         connection.execute(sa.text("INSERT INTO numbers VALUES (1)"))

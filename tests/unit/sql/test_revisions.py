@@ -110,6 +110,7 @@ def _prepare_network(database: Database) -> None:
     open_tables(database, CLOUD["network"], "network")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("make", [prepare_placement, _prepare_network])
 def test_processes_that_start_at_once_make_a_database_and_its_rows_only_once(
     empty: Make, make: Callable[[Database], None]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -15,18 +15,10 @@ from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkewMonitor
 from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
+from tests.support.clock import AdjustableClock
 
+pytestmark = pytest.mark.integration
 REAL = clock.SystemClock()
-
-
-class SkewedClock(clock.SystemClock):
-    """A host's clock that is off by some time."""
-
-    def __init__(self, seconds: float) -> None:
-        self.off = timedelta(seconds=seconds)
-
-    def utcnow(self) -> datetime:
-        return super().utcnow() + self.off
 
 
 @pytest.fixture
@@ -37,7 +29,7 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 
 @contextmanager
-def on_a_host(wrong: SkewedClock, database: Database) -> Iterator[SharedClock]:
+def on_a_host(wrong: AdjustableClock, database: Database) -> Iterator[SharedClock]:
     before = clock.install(wrong)
     shared = SharedClock(database)
     try:
@@ -57,7 +49,7 @@ def error() -> float:
 def test_a_wrong_clock_is_said_once_and_does_not_count(
     database: Database, caplog: pytest.LogCaptureFixture, seconds: int
 ) -> None:
-    with on_a_host(SkewedClock(seconds), database) as shared:
+    with on_a_host(AdjustableClock(seconds=seconds, running=True), database) as shared:
         shared.synchronize()
         assert error() < 1
     lines = [record.getMessage() for record in caplog.records]
@@ -67,20 +59,20 @@ def test_a_wrong_clock_is_said_once_and_does_not_count(
 
 
 def test_a_right_clock_is_not_mentioned(database: Database, caplog: pytest.LogCaptureFixture) -> None:
-    with on_a_host(SkewedClock(0), database):
+    with on_a_host(AdjustableClock(seconds=0, running=True), database):
         assert error() < 1
     assert not caplog.records
 
 
 def test_a_clock_that_is_set_while_the_process_runs_changes_nothing(database: Database) -> None:
-    wrong = SkewedClock(0)
+    wrong = AdjustableClock(seconds=0, running=True)
     with on_a_host(wrong, database):
-        wrong.off = timedelta(hours=1)
+        wrong.start += timedelta(hours=1)
         assert error() < 1
 
 
 def test_an_unreachable_database_leaves_the_time_as_it_was(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    with on_a_host(SkewedClock(60), database) as shared:
+    with on_a_host(AdjustableClock(seconds=60, running=True), database) as shared:
 
         def away() -> None:
             raise sa.exc.OperationalError("SELECT", {}, Exception("gone"))

@@ -14,6 +14,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.error_kinds import is_unreachable
 from tests.databases import DatabasePool
 from tests.deploy.temporary_databases import SERVERS
+from tests.support.clock import AdjustableClock
 
 _HOLD = sa.update(quota_locks).where(quota_locks.c.project_id == sa.bindparam("b")).values(taken=1)
 
@@ -77,14 +78,6 @@ def test_a_connection_that_broke_while_idle_is_not_reused(shared: DatabasePool, 
         with killer.read() as connection:
             kill = f"SELECT pg_terminate_backend({number})" if kind == "postgresql" else f"KILL {number}"
             connection.execute(sa.text(kill))
-        with clock.use(_FixedClock(clock.monotonic() + 60)), lend() as connection:
+        with clock.use(AdjustableClock(seconds=60)), lend() as connection:
             assert connection.execute(sa.text(f"SELECT {own}")).scalar() != number
     killer.dispose()
-
-
-class _FixedClock(clock.SystemClock):
-    def __init__(self, now: float) -> None:
-        self._now = now
-
-    def monotonic(self) -> float:
-        return self._now

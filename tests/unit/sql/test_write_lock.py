@@ -49,6 +49,7 @@ def test_a_write_waits_two_seconds_for_another_process(database: Database, tmp_p
         connection.driver.execute("INSERT INTO t VALUES (1)")
 
 
+@pytest.mark.integration
 def test_a_write_gives_up_waiting_for_a_single_one_of_ours(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kilonova.sql.write_lock.WRITE_TIMEOUT", 1.0)
     begun, go = threading.Event(), threading.Event()
@@ -69,6 +70,7 @@ def test_a_write_gives_up_waiting_for_a_single_one_of_ours(database: Database, m
     assert seconds > 0.9
 
 
+@pytest.mark.integration
 def test_writes_that_others_overtake_all_get_their_turn(database: Database) -> None:
     wrong: list[Exception] = []
 

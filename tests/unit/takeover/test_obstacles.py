@@ -107,6 +107,7 @@ def test_the_database_of_another_cell_is_refused(nova, databases, expected):
     assert expected in run("import", "nova", "--config-file", nova.file, *cells, "--dry-run", code=1)
 
 
+@pytest.mark.integration
 def test_a_twin_needs_a_temporary_directory(nova, tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
     words = ("--from-nova", nova.file, *nova.cell_options, "--state-dir", tmp_path / "twin", "--port", 0)

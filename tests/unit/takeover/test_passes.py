@@ -93,6 +93,7 @@ def test_the_last_pass_needs_a_comparison_and_a_nova_that_no_longer_writes(nova,
     assert "the takeover is finished" in run(*finish, "--without-hosts")
 
 
+@pytest.mark.integration
 def test_an_imported_placement_is_stopped_and_copied_again_unless_the_operator_keeps_it(nova, kilonova):
     both = ("--placement", nova.file, kilonova.file)
     kilonova.copy(nova, *both)

@@ -64,6 +64,7 @@ def test_on_purpose(): in_pool(lambda: 1 / 0)
 """
 
 
+@pytest.mark.integration
 def test_the_first_tier_fails_for_timeouts_skips_and_exceptions_in_threads(pytester, monkeypatch):
     monkeypatch.setenv("KILONOVA_TEST_NO_SKIPS", "1")
     monkeypatch.setenv("PYTHONPATH", str(ROOT))

@@ -16,7 +16,10 @@ from tools.distribution import ROOT, Failure, copy_tracked, list_tracked, run
 from tools.release import release
 from tools.sbom import build_sbom
 
-pytestmark = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="an unpacked source archive is no repository")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not (ROOT / ".git").exists(), reason="an unpacked source archive is no repository"),
+]
 
 CHANGELOG = "# Changes\n\n## Not released\n\n- New.\n\n## 1.9.0 (2020-01-01)\n\n- Old.\n"
 

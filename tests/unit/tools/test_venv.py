@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.integration
 SCRIPT = Path(__file__).parents[3] / "tools/venv.sh"
 
 PYTHON = """#!/bin/sh

@@ -13,6 +13,7 @@ from kilonova.virt.libvirt.host import connection
 from tests.support.waiting import wait_until
 
 
+@pytest.mark.integration
 def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     awake, daemon = threading.Event(), connection.Connection("qemu:///system", patience=0)
     binding = Mock(libvirtError=OSError, openAuth=Mock(side_effect=lambda *_: awake.wait() and Mock()))

@@ -71,6 +71,7 @@ def test_pixels_have_the_format_that_the_client_wants(bits: int) -> None:
     assert wanted.encode_pixel((208, 208, 208)) in pixels
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("change", "status"),
     [(("", ""), b"200"), (("serial", "spice"), b"404"), (("sim-", "other-"), b"404"), (("/", "/0"), b"404")],

@@ -87,6 +87,7 @@ def harness(driver: SimulatedDriver, tmp_path: Path) -> DriverHarness:
     )
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "rule", [one for one in conformance.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
 )

@@ -7,6 +7,7 @@ import pytest
 
 from kilonova.wsgi.lazy_application import LazyApplication
 
+pytestmark = pytest.mark.integration
 LARGE = {"sqlalchemy", "sqlalchemy.dialects.postgresql", "numpy", "cryptography", "uvicorn", "alembic", "openstack"}
 SERVICE = "kilonova.cmd.main, kilonova.cmd.support.service_process, kilonova.conf.review, kilonova.bus.amqp"
 

@@ -58,6 +58,7 @@ def test_a_scrape_shows_the_last_collected_values_and_none_of_a_collector_that_f
     assert ("kilonova_workflows", "cell1 waiting") not in read_samples(monitor)
 
 
+@pytest.mark.integration
 def test_a_port_responds_without_metrics_and_only_on_loopback():
     port = free_port()
     conf = load([], {"prometheus.scheduler_port": port - 2, "prometheus.enabled": False}, warn=False)
@@ -66,6 +67,7 @@ def test_a_port_responds_without_metrics_and_only_on_loopback():
         socket.create_server(("127.0.0.2", port)).close()
 
 
+@pytest.mark.integration
 def test_a_port_that_cannot_be_used_is_refused():
     with socket.create_server(("127.0.0.2", 0)) as taken:
         options = {"prometheus.conductor_port": taken.getsockname()[1], "prometheus.listen": "127.0.0.2"}
@@ -90,6 +92,7 @@ def test_an_agent_is_not_ready_while_its_hypervisor_is_unreachable(monkeypatch):
     assert checks.run().ready
 
 
+@pytest.mark.integration
 def test_guests_get_neither_metrics_nor_causes_from_the_metadata_service(configure, tmp_path):
     pytest.importorskip("oslo_messaging")
     database, port = Database(f"sqlite:///{tmp_path}/api.db"), free_port()
@@ -110,6 +113,7 @@ def test_guests_get_neither_metrics_nor_causes_from_the_metadata_service(configu
     assert "kilonova_" not in ask(without_port, "/metrics")[1]
 
 
+@pytest.mark.integration
 def test_workers_share_the_port_and_start_when_their_database_comes_up(configure, tmp_path, monkeypatch):
     monkeypatch.setattr(readiness, "MAX_AGE", 0)
     port, folder = free_port(), tmp_path / "hidden"
@@ -131,6 +135,7 @@ def test_workers_share_the_port_and_start_when_their_database_comes_up(configure
             worker._port[1].close()
 
 
+@pytest.mark.integration
 def test_health_checks_do_not_wait_for_a_worker_whose_start_hangs(configure, monkeypatch):
     monkeypatch.setattr(readiness, "TIMEOUT", 0.05)
     configure("")

@@ -6,7 +6,7 @@ from kilonova.conf.load import load
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import ServiceUsers
-from tests.support.waiting import wait_until
+from tests.support.waiting import advance, wait_until
 from tests.unit.http.fake_keystone import CREDENTIALS, Keystone, token
 
 
@@ -16,8 +16,7 @@ def keystone():
 
 
 @pytest.fixture
-def check(keystone, tmp_path, monkeypatch):
-    monkeypatch.setattr(service_roles, "RETRY_SECONDS", 0.01)
+def check(keystone, tmp_path):
     path = tmp_path / "kilonova.conf"
     path.write_text("[service_user]\n" + "".join(f"{name} = {value}\n" for name, value in CREDENTIALS.items()))
     made = service_roles.RoleCheck(ServiceUsers(load([path], warn=False), lambda _: WsgiTransport(keystone)))
@@ -30,7 +29,8 @@ def check(keystone, tmp_path, monkeypatch):
 )
 def test_each_missing_role_is_logged_once_with_its_command(keystone, check, caplog, held, missing):
     keystone.tokens["service"] = token("nova", roles=held)
-    check.run()
+    check.start()
+    advance(3 * service_roles.RETRY_SECONDS)
     assert [(record.levelname, record.message.split()[-1]) for record in caplog.records] == [
         ("ERROR", role) for role in missing
     ]

@@ -63,23 +63,27 @@ def configured(server, tmp_path):
     return configure
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("group", ["neutron", "cinder", "placement", "glance"])
 def test_a_group_with_credentials_uses_them_and_sends_the_service_token_of_service_user(configured, group):
     users = configured(group, "service_user", "keystone_authtoken")
     assert users.create_client(group).get("/") == [group, "service_user"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("section", ["keystone_authtoken", "login"])
 def test_a_group_can_name_the_section_with_its_credentials(configured, section):
     users = configured("service_user", section, more=f"[cinder]\nauth_section = {section}\n")
     assert users.create_client("cinder").get("/") == [section, "service_user"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("groups", [("service_user", "keystone_authtoken"), ("keystone_authtoken",)])
 def test_a_group_without_credentials_falls_back(configured, groups):
     assert configured(*groups).create_client("cinder").get("/") == [groups[0], groups[0]]
 
 
+@pytest.mark.integration
 def test_the_only_group_with_credentials_gives_its_own_service_token_and_serves_no_other(configured):
     users = configured("placement")
     assert users.create_client("placement").get("/") == ["placement", "placement"]
@@ -87,6 +91,7 @@ def test_the_only_group_with_credentials_gives_its_own_service_token_and_serves_
         users.create_client("glance")
 
 
+@pytest.mark.integration
 @pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
 @pytest.mark.parametrize("group", ["service_user", "keystone_authtoken"])
 def test_the_login_checks_the_certificate_unless_its_group_is_insecure(configured, group):

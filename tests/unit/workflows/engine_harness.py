@@ -11,7 +11,8 @@ from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Done, Failure, Parked, Run, Step, Workflow
-from tests.workflows.harness import ConductorRunner, Faults, JumpingClock, WorkflowSetup
+from tests.support.clock import AdjustableClock
+from tests.workflows.harness import ConductorRunner, Faults, WorkflowSetup
 from tests.workflows.toy_cloud import CELL, SERVER, begin, make_toy_context, rows
 
 Seen = list[Any]
@@ -42,7 +43,7 @@ class FakeRecorder:
 class EngineHarness:
     """One conductor on one cell database, running workflows that the test defines."""
 
-    def __init__(self, cell: Database, jumping: JumpingClock) -> None:
+    def __init__(self, cell: Database, jumping: AdjustableClock) -> None:
         self.faults = Faults()
         self.api, self.pool = make_toy_context(cell, self.faults)
         self.clock, self.recorder = jumping, FakeRecorder(self.faults)

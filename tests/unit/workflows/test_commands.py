@@ -13,8 +13,9 @@ from kilonova.workflows.engine.command_outbox import FIRST_RESEND_S, CommandOutb
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.context import AgentAddress
 from kilonova.workflows.engine.step import NOTHING, Failure, Parked, Run, Step, Workflow
+from tests.support.clock import AdjustableClock
 from tests.unit.workflows.engine_harness import EngineHarness
-from tests.workflows.harness import JumpingClock, ManualPool, ManualTimers, jumping_clock
+from tests.workflows.harness import ManualPool, ManualTimers, jumping_clock
 from tests.workflows.toy_cloud import CELL, SERVER, destroy, guest_of, spawn, untyped
 
 
@@ -34,7 +35,7 @@ class RecordingBus:
 class OutboxHarness:
     """A command outbox with a fake bus and fake agents."""
 
-    def __init__(self, jumping: JumpingClock, limit: int = 2) -> None:
+    def __init__(self, jumping: AdjustableClock, limit: int = 2) -> None:
         self.wire, self.pool, self.timers, self.clock = RecordingBus(), ManualPool(), ManualTimers(jumping), jumping
         self.agents = {"h1": AgentAddress("a1", 1, True), "h2": AgentAddress("a2", 1, True)}
         self.outbox = CommandOutbox(self.wire, self.agents.get, self.timers, self.pool, limit=limit)  # type: ignore[arg-type]

@@ -15,10 +15,10 @@ from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step, Workflow
+from tests.support.clock import AdjustableClock
 from tests.unit.workflows.engine_harness import Seen, steps, traced_function, waiting
 from tests.workflows.harness import (
     Faults,
-    JumpingClock,
     ManualPool,
     ManualTimers,
     _ConductorStub,
@@ -31,7 +31,7 @@ from tests.workflows.toy_cloud import CELL, SERVER, begin, kept_events, make_toy
 class ConductorPair:
     """Two conductors, a and b, each with its own pool; the bus has a separate one."""
 
-    def __init__(self, cell: Database, jumping: JumpingClock) -> None:
+    def __init__(self, cell: Database, jumping: AdjustableClock) -> None:
         self.api, self.pool = make_toy_context(cell, Faults())
         self.clock = jumping
         self.engines: dict[str, Engine] = {}

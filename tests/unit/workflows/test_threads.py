@@ -24,6 +24,7 @@ from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step
 from tests.support.waiting import wait_until
 from tests.workflows.toy_cloud import untyped
 
+pytestmark = pytest.mark.integration
 PARKED = 3_000
 
 
@@ -66,7 +67,6 @@ def wait_for(name: str, seconds: float = 600) -> Callable[[Any, Run], Any]:
     return lambda api, run: Done() if run.expired or run.event(name) else Parked(((name, ""),), seconds)
 
 
-@pytest.mark.integration
 def test_thousands_of_parked_workflows_hold_no_thread_connection_or_transaction(api: World) -> None:
     api.insert(PARKED)
     before = threading.active_count()
@@ -127,7 +127,6 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
     engine.close()
 
 
-@pytest.mark.integration
 def test_a_conductor_serves_rpc_keeps_its_lease_and_finds_unannounced_workflows(api: World) -> None:
     settings = EngineSettings(lease_s=3, renew_s=0.1, poll_s=0.05, sweep_s=60, prune_s=60, unjournaled_s=0)
     conductor = Conductor(

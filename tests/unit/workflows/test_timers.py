@@ -8,6 +8,8 @@ import pytest
 
 from kilonova.workflows.engine.timers import TimerHeap, TimerThread
 
+pytestmark = pytest.mark.integration
+
 
 def test_timers_fire_in_order_of_their_deadline_and_an_earlier_one_overtakes() -> None:
     timers, seen, last = TimerThread(), [], threading.Event()

@@ -57,6 +57,7 @@ def ask(app: Any, path: str = "/") -> tuple[int, bytes]:
     return status, body
 
 
+@pytest.mark.integration
 def test_it_is_built_once_however_many_ask_first() -> None:
     build = CountingFactory()
     app = LazyApplication("x", build)

@@ -134,14 +134,6 @@ def test_an_unreachable_accelerator_service_fails_only_requests_that_need_it(clo
 
 def test_simulations_and_capacities_ask_for_the_devices_too(cloud: Cloud) -> None:
     add_accelerators(cloud)
-    scheduler = cloud.process.scheduler
-    cloud.process.bus.serve(
-        "scheduler",
-        {
-            "simulate_request": scheduler.simulate,
-            "measure_capacity": scheduler.capacity,
-        },
-    )
     with preserved():
         cloud.context.update_store()
         most = scheduling_dry_run.get_capacity(cloud.api, cloud.context, DryRunRequest(flavor="fpga"))

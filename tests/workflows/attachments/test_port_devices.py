@@ -93,7 +93,7 @@ def test_a_server_finds_no_host_without_functions_for_all_its_ports(cloud, kinds
 
 
 def test_without_the_filter_the_hosts_refuse_and_the_fault_says_why(clouds):
-    cloud = clouds(**OPTIONS | {"scheduler_options": {}})
+    cloud = clouds(**OPTIONS | {"options": {}})
     (uuid,) = booted(cloud, networks=networks(sr_iov_port(cloud, physnet="physnet3")))
     assert "(physical_network=physnet3), wanted 1" in get_fault(cloud, uuid)
     assert_stable(cloud)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
+from unittest import mock
 
 import pytest
 import sqlalchemy as sa
@@ -13,7 +14,7 @@ from kilonova.cells import group_hosts as taken
 from kilonova.cells.cell_databases import API
 from kilonova.compute.servers.network.network_info import refresh
 from kilonova.compute.settings import ComputeSettings
-from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
+from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 from kilonova.conductor.reconcilers import guests as guest_checks
 from kilonova.conductor.reconcilers import stuck_boots, stuck_servers
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
@@ -24,6 +25,7 @@ from kilonova.db.queries import build_requests, servers
 from kilonova.db.queries.workflows import journal
 from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.virt.driver import GuestState
+from tests.support.waiting import advance
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
 from tests.workflows.invariants import allocations, assert_stable, get_live_servers, guests
@@ -428,7 +430,11 @@ def test_a_refresh_is_harmless_for_a_deleted_server_or_during_a_network_outage(c
 
 
 def test_the_reconciler_loop_starts_and_stops(cloud: Cloud) -> None:
-    rounds = ReconcilerLoop(cloud.api)
-    rounds.start()
-    rounds.stop()
-    assert rounds.leaks == {}
+    with mock.patch.object(cloud.rounds, "run") as run:
+        cloud.rounds.periodic.start()
+        advance(INITIAL_DELAY_S + len(RECONCILERS))
+        assert {call.args[0] for call in run.call_args_list} == {row.name for row in RECONCILERS}
+        cloud.rounds.periodic.stop()
+        run.reset_mock()
+        advance(600)
+        run.assert_not_called()

@@ -12,7 +12,7 @@ from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.conf.load import ConfigError
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import runtime
 from kilonova.operate.doctor.host import apparmor, ceph, initiator, instances_path
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
 from kilonova.virt.driver import HypervisorUnreachable
@@ -45,7 +45,7 @@ def check(report: Report, conf: Any) -> None:
         initiator.check(report, host.settings)
         ceph.check(report, host, has_libvirt=capabilities is not None)
     finally:
-        threads.start("doctor", host.connection.close).join(_CLOSE_SECONDS)  # closing waits for the daemon
+        runtime.start("doctor", host.connection.close).join(_CLOSE_SECONDS)  # closing waits for the daemon
 
 
 def _create_host(conf: Any, seconds: float, hosts: list[Hypervisor]) -> str:

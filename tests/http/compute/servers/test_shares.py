@@ -11,8 +11,8 @@ import pytest
 from kilonova.core import ids
 from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.running_cloud import start_cloud
+from tests.support.fake_port import serve_app
 from tests.support.waiting import wait_until
-from tests.unit.http.raw_http import listening
 from tests.workflows.fake_manila import Manila, share
 
 
@@ -25,7 +25,7 @@ def manila() -> Manila:
 def clients(manila: Manila, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ComputeClient, ComputeClient]]:
     """An administrator and a member in a cloud with shares."""
     with ExitStack() as stack:
-        port = stack.enter_context(listening(manila))
+        port = stack.enter_context(serve_app(manila))
         config = (
             f"[manila]\nendpoint_override = http://127.0.0.1:{port}/v2\n[DEFAULT]\nmy_shared_fs_storage_ip = 10.8.8.8\n"
         )

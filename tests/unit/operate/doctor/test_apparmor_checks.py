@@ -11,6 +11,7 @@ from tests.support.doctor import assert_named
 from tests.unit.operate.doctor import fake_host
 from tools.distribution import ROOT
 
+pytestmark = pytest.mark.integration
 host = fake_host.host
 
 DISKS, VOLUMES, PAGES = (f"apparmor: {name}" for name in ("instances_path", "nfs_mount_point_base", "huge pages"))

@@ -18,6 +18,7 @@ from tests.unit.operate.doctor import fake_host
 from tests.unit.operate.doctor.fake_host import INVALID_SECRET, NO_SECRET
 from tests.unit.virt.libvirt.fake_cpus import LibvirtError
 
+pytestmark = pytest.mark.integration
 host = fake_host.host
 
 

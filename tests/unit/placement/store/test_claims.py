@@ -45,6 +45,7 @@ def _in_threads(work: Callable[[int], None]) -> list[BaseException]:
     return broken
 
 
+@pytest.mark.integration
 def test_eight_writers_fill_hot_providers_to_the_last_unit_and_never_above(store: Store) -> None:
     hosts = [store.provider(f"host{n}", VCPU=40, MEMORY_MB=4000) for n in range(2)]
     done, refused = [0] * WRITERS, [0] * WRITERS
@@ -65,6 +66,7 @@ def test_eight_writers_fill_hot_providers_to_the_last_unit_and_never_above(store
     assert [store.used(host)["VCPU"] for host in hosts] == [40, 40]
 
 
+@pytest.mark.integration
 def test_eight_writers_moving_claims_between_small_providers_stay_exact(store: Store) -> None:
     hosts = [store.provider(f"host{n}", VCPU=6, DISK_GB=60) for n in range(4)]
     generations: dict[str, int | None] = {}
@@ -90,6 +92,7 @@ def test_eight_writers_moving_claims_between_small_providers_stay_exact(store: S
     store.assert_consistent()
 
 
+@pytest.mark.integration
 def test_a_provider_generation_counts_the_claims_on_it(store: Store) -> None:
     host = store.provider("host", VCPU=1000)
 
@@ -103,6 +106,7 @@ def test_a_provider_generation_counts_the_claims_on_it(store: Store) -> None:
     assert generation == 1 + WRITERS * 5
 
 
+@pytest.mark.integration
 def test_one_consumer_written_by_many_is_won_once_per_generation(store: Store) -> None:
     host, consumer = store.provider("host", VCPU=1000), ids.new_uuid()
     won: list[int] = []

@@ -67,6 +67,7 @@ def test_names_that_differ_in_case_are_two(store: Store) -> None:
         store.provider("HOST")
 
 
+@pytest.mark.integration
 def test_many_make_one_name_and_one_gets_it(store: Store) -> None:
     outcomes: list[str] = []
 
@@ -87,6 +88,7 @@ def test_many_make_one_name_and_one_gets_it(store: Store) -> None:
     assert sorted(outcomes) == ["made"] + ["refused"] * 5
 
 
+@pytest.mark.integration
 def test_two_moves_that_would_close_a_loop_never_both_happen(store: Store) -> None:
     for n in range(4):
         a, b = store.provider(f"a{n}"), store.provider(f"b{n}")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from typing import Any
 
+import pytest
+
 from kilonova.core import ids
 from kilonova.operate.placement import integrity_check
 from kilonova.placement.store import claims, project_usages
@@ -35,6 +37,7 @@ def test_usage_follows_claims_owners_and_releases(store: Store) -> None:
     assert usages(store, "p", "other") == {}
 
 
+@pytest.mark.integration
 def test_usage_is_exact_after_parallel_claims_and_releases_of_one_project(store: Store) -> None:
     host, left, errors = store.provider("host", VCPU=1000), list[str](), list[BaseException]()
 

@@ -17,6 +17,7 @@ from kilonova.placement.store.schema import changes as change_log
 from kilonova.placement.store.schema import inventories as table
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.engine import Database
+from tests.support.clock import AdjustableClock
 from tests.unit.placement.store.conftest import Store
 
 
@@ -52,6 +53,7 @@ def test_a_reader_keeps_the_snapshot_it_has(store: Store) -> None:
     assert next(iter(after.columns.values())).used.tolist() == [3]
 
 
+@pytest.mark.integration
 def test_writers_and_readers_of_two_processes_miss_nothing(store: Store, other: Store) -> None:
     hosts = [store.provider(f"host{n}", VCPU=1000) for n in range(6)]
     ended = threading.Event()
@@ -163,14 +165,6 @@ def test_a_snapshot_that_drifted_is_found_by_the_checksum_and_read_anew(store: S
     with store.database.write() as connection:  # behind the log's back
         connection.execute(sa.update(table).values(used=7))
     assert store.used(host) == {"VCPU": 0}
-    with clock.use(_FixedClock(clock.monotonic() + snapshot_cache.CHECK_INTERVAL + 1)):
+    with clock.use(AdjustableClock(seconds=snapshot_cache.CHECK_INTERVAL + 1)):
         assert store.used(host) == {"VCPU": 7}
     assert store.snapshots.drifts == 1
-
-
-class _FixedClock(clock.SystemClock):
-    def __init__(self, now: float) -> None:
-        self._now = now
-
-    def monotonic(self) -> float:
-        return self._now

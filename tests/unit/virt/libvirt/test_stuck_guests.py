@@ -21,6 +21,7 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from tests.support.waiting import TIMEOUT, wait_until
 
+pytestmark = pytest.mark.integration
 HOST, SETTINGS = "one", LibvirtSettings(serial_enabled=True)
 
 

@@ -39,6 +39,7 @@ def running(volume, source="/dev/sda"):
     return Mock(XMLDesc=lambda _flags: xml)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("loss", ["reboot", "lose_session"])
 def test_a_stored_source_leads_to_its_own_volume_or_to_none(array, loss):
     first, second = array.export("A", 1), array.export("B", 2)
@@ -70,6 +71,7 @@ def test_a_volume_is_disconnected_although_the_disk_was_too_full_to_record_its_d
     assert array.leftovers() == []
 
 
+@pytest.mark.integration
 def test_a_device_that_is_still_there_is_not_connected_again(array):
     disk = array.export("A", 1)
     source = volumes.connect(array.host, "a", disk).source
@@ -77,6 +79,7 @@ def test_a_device_that_is_still_there_is_not_connected_again(array):
     assert volumes.reconnect(array.host, "a", recorded(disk)).source == source
 
 
+@pytest.mark.integration
 def test_a_reconnection_can_be_repeated_once_the_array_is_back(array):
     disk = array.export("A", 1)
     volumes.connect(array.host, "a", disk)
@@ -89,12 +92,14 @@ def test_a_reconnection_can_be_repeated_once_the_array_is_back(array):
     assert array.calls[-1][1]["auth_password"] == "password"
 
 
+@pytest.mark.integration
 def test_only_the_agent_can_read_the_credentials(array):
     volumes.connect(array.host, "a", array.export("A", 1))
     (record,) = array.host.instances_path.glob("_connections/*/*")
     assert stat.S_IMODE(record.stat().st_mode) == 0o600
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("operation", [volumes.rescan, volumes.disconnect])
 def test_os_brick_never_gets_a_name_that_another_volume_has_by_now(array, operation):
     disk = array.export("A", 1, device_path=str(array.dev / "sda"))  # as Nova has stored it
@@ -107,6 +112,7 @@ def test_os_brick_never_gets_a_name_that_another_volume_has_by_now(array, operat
     assert "device_path" not in array.calls[-1][1]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("rebooted", [False, True])
 def test_a_lun_belongs_to_the_volume_that_got_it_last(array, rebooted):
     """The first server was evacuated, or its attachment was deleted by force."""
@@ -128,6 +134,7 @@ def test_a_lun_belongs_to_the_volume_that_got_it_last(array, rebooted):
     assert array.leftovers() == []
 
 
+@pytest.mark.integration
 def test_a_lun_that_a_running_guest_still_uses_is_refused(array, monkeypatch):
     source = volumes.connect(array.host, "a", array.export("A", 1)).source
     monkeypatch.setattr(domains, "find", lambda *_: running("A"))
@@ -163,6 +170,7 @@ def test_two_volumes_share_a_device_if_they_have_a_path_in_common(kind, ours, th
     assert block(kind, "A", **ours).shares_device_with(block(kind, "B", "b", **theirs)) is shared
 
 
+@pytest.mark.integration
 def test_a_multiattach_volume_stays_for_its_other_guest_whatever_else_differs(array):
     first, second = array.export("A", 1, device_path="/dev/sdz"), array.export("A", 1, attachment_id="other")
     volumes.connect(array.host, "a", first)
@@ -174,6 +182,7 @@ def test_a_multiattach_volume_stays_for_its_other_guest_whatever_else_differs(ar
     assert array.leftovers() == []
 
 
+@pytest.mark.integration
 def test_both_locations_of_a_migrated_volume_have_their_own_source(array):
     old, new = array.export("A", 1), array.export("A", 2)
     assert volumes.connect(array.host, "a", old).source != (source := volumes.connect(array.host, "a", new).source)
@@ -191,6 +200,7 @@ def test_a_connection_that_failed_leaves_nothing_and_keeps_its_error(array):
     assert array.leftovers() == []
 
 
+@pytest.mark.integration
 def test_a_disconnection_that_failed_is_repeated_later(array, monkeypatch):
     monkeypatch.setattr(errors, "libvirt", Mock(libvirtError=type("LibvirtError", (Exception,), {})))
     volumes.connect(array.host, "a", array.export("A", 1))
@@ -211,6 +221,7 @@ def connect_as_released(array, server, disk):
     )
 
 
+@pytest.mark.integration
 def test_the_connection_of_an_earlier_release_is_verified_and_ended(array):
     disk = array.export("A", 1)
     connect_as_released(array, "a", disk)
@@ -224,6 +235,7 @@ def test_the_connection_of_an_earlier_release_is_verified_and_ended(array):
     assert array.leftovers() == []
 
 
+@pytest.mark.integration
 def test_the_name_in_an_adopted_domain_is_not_trusted_for_a_start(array):
     wrong = array.connect_volume(array.export("B", 2).connection_data)["path"]
     volumes.adopt(array.host, "a", disk := array.export("A", 1), wrong)
