@@ -21,8 +21,8 @@ from benchmarks.cloud import wait_until
 from benchmarks.target import Api, Target, log_in, read_openrc
 from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, create_tables
 from tests.deploy.temporary_databases import databases
-from tests.http.compute.cloud import PASSWORD
 from tests.rabbitmq import virtual_host
+from tests.support.compute_client import PASSWORD
 from tests.support.processes import Process, end
 
 AGENTS, HOSTS, TWICE = 4, 10, ("conductor", "scheduler")

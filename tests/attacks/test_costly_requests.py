@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 pytestmark = pytest.mark.full
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import json
-from tests.http.compute.cloud import BASE, ComputeClient
-from tests.scenario.running_cloud import IMAGE
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import IMAGE
 
 LIMIT = 114688  # [oslo_middleware]max_request_body_size
 PATCH = {"Content_Type": "application/openstack-images-v2.1-json-patch"}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import IMAGE
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE
 
 IDENTITY = "/identity/v3"
 FORMATS = {"disk_format": "raw", "container_format": "bare"}

@@ -17,7 +17,7 @@ from kilonova.wiring.region_connections import open_region
 from tests.browser.tabs import open_tab, sign_in
 from tests.deploy import peers
 from tests.deploy.deployment import Deployment, Ports, configuration, create_tables
-from tests.http.compute.cloud import PASSWORD
+from tests.support.compute_client import PASSWORD
 from tests.support.processes import end
 
 NO_BROKER = "rabbit://nobody:nothing@127.0.0.1:9/"

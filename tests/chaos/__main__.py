@@ -33,7 +33,7 @@ from tests.chaos.random_user import BY_VOLUME_SERVICE, GONE, OWN_VOLUME, User
 from tests.deploy.deployment import HOSTS as HOSTS_OF_AGENT
 from tests.deploy.deployment import Deployment, deployment
 from tests.deploy.users_and_invariants import OFFLOADED, DeploymentUsers, find_inconsistencies
-from tests.scenario.running_cloud import VOLUME
+from tests.support.resources import VOLUME
 
 USERS: Final = 4
 QUIET_WITHIN: Final = 60.0  # seconds after the last process was started again

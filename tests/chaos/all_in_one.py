@@ -9,8 +9,8 @@ from pathlib import Path
 
 from kilonova.conf.database_urls import CELL0_FILE, FILES
 from tests.deploy.deployment import Deployment, Ports
-from tests.http.compute.cloud import ComputeClient
 from tests.support.cloud_process import NETWORKS, CloudProcess
+from tests.support.compute_client import ComputeClient
 from tests.support.processes import Process, assert_no_thread_crashed, end
 
 HOSTS = 4

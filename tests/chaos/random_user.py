@@ -18,9 +18,9 @@ from typing import Any, Final
 
 from kilonova.clients.rest import TransportError
 from kilonova.embedded.volumes.volumes import POOLS
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import VOLUME, image, network
 from tests.support.api_client import Response
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import VOLUME, image, network
 
 GONE: Final = "gone"
 _BACK_WITHIN: Final = 60.0  # seconds

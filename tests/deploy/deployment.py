@@ -21,8 +21,8 @@ from kilonova.http.transport import SocketTransport
 from tests.deploy import peers as peers_
 from tests.deploy.balancer import Balancer
 from tests.deploy.temporary_databases import SERVERS, databases
-from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.rabbitmq import virtual_host
+from tests.support.compute_client import PASSWORD, ComputeClient, login
 from tests.support.processes import Process, assert_no_thread_crashed, command, end
 
 DATABASES = ("api", "cell0", "cell1", "placement", "identity", "images", "network", "volumes")

@@ -8,8 +8,8 @@ from typing import Any
 
 from kilonova.clients.rest import TransportError
 from tests.deploy.users_and_invariants import DeploymentUsers
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import image, network
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import image, network
 
 USERS = 4
 _RETRY_SECONDS = 60.0  # seconds

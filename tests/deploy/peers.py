@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import PASSWORD, ComputeClient, login
+from tests.support.compute_client import PASSWORD, ComputeClient, login
 from tests.support.processes import ROOT, Process, command
 
 ENVIRONMENT = ROOT / ".venv-peers"

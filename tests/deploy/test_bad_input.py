@@ -12,7 +12,7 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS
 from tests.deploy.extra_processes import ExtraProcesses, extra, free_port
 from tests.deploy.users_and_invariants import DeploymentUsers, clear
-from tests.scenario.running_cloud import create, wait_for_status
+from tests.support.resources import create, wait_for_status
 from tests.support.waiting import wait_until
 
 __all__ = ["extra"]  # fixtures

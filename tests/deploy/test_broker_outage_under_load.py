@@ -13,7 +13,7 @@ from tests.deploy.deployment import HOSTS, Ports, deployment
 from tests.deploy.load import Load
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
 from tests.rabbitmq import KillableBroker
-from tests.scenario.running_cloud import create, wait_for_status
+from tests.support.resources import create, wait_for_status
 
 pytestmark = pytest.mark.full
 

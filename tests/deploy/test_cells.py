@@ -17,11 +17,11 @@ from kilonova.cmd.support import api_clients
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, find_inconsistencies, wait_until_consistent
-from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.move_helpers import act_and_wait, boot_with_volume, refusal
-from tests.scenario.running_cloud import boot, create, delete, wait_for_status
+from tests.support.compute_client import BASE, ComputeClient
 from tests.support.doctor import doctor, faults
 from tests.support.processes import command
+from tests.support.resources import boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

@@ -8,7 +8,7 @@ from websockets.sync.client import connect
 from tests.deploy.users_and_invariants import DeploymentUsers
 from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
-from tests.scenario.running_cloud import boot, delete
+from tests.support.resources import boot, delete
 
 
 @pytest.mark.full

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
-from tests.scenario.running_cloud import image, network
+from tests.support.resources import image, network
 
 SERVERS = 2 * HOSTS + 2
 """Two more than there are hosts."""

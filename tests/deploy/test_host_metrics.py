@@ -8,8 +8,8 @@ import pytest
 
 from tests.deploy.deployment import HOSTS, Deployment, add_two_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers, clear
-from tests.scenario.running_cloud import boot
 from tests.scenario.scheduler_commands import SERVICE
+from tests.support.resources import boot
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

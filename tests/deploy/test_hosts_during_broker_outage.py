@@ -9,7 +9,7 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS, Ports, add_one_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers
 from tests.rabbitmq import virtual_host
-from tests.scenario.running_cloud import create, wait_for_status
+from tests.support.resources import create, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

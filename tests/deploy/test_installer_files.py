@@ -7,7 +7,7 @@ import pytest
 
 from tests.deploy.deployment import HOSTS, add_two_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers, find_inconsistencies
-from tests.scenario.running_cloud import create, delete, wait_for_status
+from tests.support.resources import create, delete, wait_for_status
 
 FILES = sorted((Path(__file__).parents[1] / "unit/conf/installers").glob("*.conf"))
 

@@ -2,7 +2,7 @@
 
 from tests.chaos.all_in_one import HOSTS, one_process
 from tests.deploy.users_and_invariants import DeploymentUsers, find_inconsistencies, wait_until_consistent
-from tests.scenario.running_cloud import act, create, wait_for_status
+from tests.support.resources import act, create, wait_for_status
 from tests.support.waiting import wait_until
 
 

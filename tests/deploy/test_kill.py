@@ -6,7 +6,7 @@ import pytest
 
 from tests.deploy.load import Load
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
-from tests.scenario.running_cloud import create, wait_for_status
+from tests.support.resources import create, wait_for_status
 from tests.support.waiting import wait_until
 
 BUILDS = 50

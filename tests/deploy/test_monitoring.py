@@ -15,11 +15,11 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.temporary_databases import SERVERS
 from tests.deploy.users_and_invariants import DeploymentUsers
-from tests.http.compute.cloud import PASSWORD
 from tests.rabbitmq import free_ports, virtual_host
-from tests.scenario.running_cloud import act, boot, wait_for_status
+from tests.support.compute_client import PASSWORD
 from tests.support.monitoring import EXAMPLES, fetch, list_dashboard_targets, list_failed_checks, require_program
 from tests.support.processes import Process, command, end
+from tests.support.resources import act, boot, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

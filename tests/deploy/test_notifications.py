@@ -9,7 +9,7 @@ import pytest
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers, clear
 from tests.rabbitmq import virtual_host
-from tests.scenario.running_cloud import boot, create, image
+from tests.support.resources import boot, create, image
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

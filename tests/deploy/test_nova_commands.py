@@ -18,8 +18,8 @@ from tests.deploy.users_and_invariants import DeploymentUsers, wait_until_consis
 from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
 from tests.rabbitmq import virtual_host
-from tests.scenario.running_cloud import PLACEMENT, VOLUME, boot, delete
 from tests.support.processes import ROOT, Process, assert_no_thread_crashed, command, end
+from tests.support.resources import PLACEMENT, VOLUME, boot, delete
 from tests.support.waiting import wait_until
 
 TEMPLATE = "{scheme}://{username}:{password}@{hostname}:{port}/{path}?{query}"

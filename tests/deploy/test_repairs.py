@@ -11,9 +11,9 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from kilonova.core import ids
 from tests.deploy.extra_processes import extra, free_port
-from tests.http.compute.cloud import BASE
-from tests.scenario.running_cloud import PLACEMENT
+from tests.support.compute_client import BASE
 from tests.support.monitoring import fetch
+from tests.support.resources import PLACEMENT
 from tests.support.waiting import wait_until
 
 __all__ = ["extra"]

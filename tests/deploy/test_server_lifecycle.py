@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.deploy.users_and_invariants import DeploymentUsers, find_inconsistencies
-from tests.scenario.running_cloud import create, delete, wait_for_status
+from tests.support.resources import create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 

@@ -7,9 +7,9 @@ import pytest
 from kilonova.core import ids
 from tests.deploy.deployment import HOSTS, add_one_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers
-from tests.http.compute.cloud import PASSWORD
-from tests.scenario.running_cloud import boot, image, network, wait_for_status
+from tests.support.compute_client import PASSWORD
 from tests.support.otlp_receiver import receive_traces
+from tests.support.resources import boot, image, network, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

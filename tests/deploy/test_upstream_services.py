@@ -9,7 +9,7 @@ import pytest
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.load import Load
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, find_inconsistencies, wait_until_consistent
-from tests.scenario.running_cloud import create, delete, wait_for_status
+from tests.support.resources import create, delete, wait_for_status
 
 pytestmark = pytest.mark.full
 

@@ -11,7 +11,7 @@ from kilonova.http.server.settings import ServerSettings
 from tests.deploy.deployment import HOSTS, add_one_of_each, deployment
 from tests.deploy.users_and_invariants import DeploymentUsers, clear
 from tests.http.compute.interfaces import attach, listed
-from tests.scenario.running_cloud import NETWORK, boot, network
+from tests.support.resources import NETWORK, boot, network
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

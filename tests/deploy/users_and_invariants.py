@@ -15,9 +15,9 @@ import sqlalchemy as sa
 from kilonova.db.queries.workflows.journal_statements import LIVE
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import Deployment
-from tests.http.compute.cloud import COMPUTE, ComputeClient
-from tests.scenario.running_cloud import NETWORK, PLACEMENT, VOLUME
 from tests.support.api_client import Response
+from tests.support.compute_client import COMPUTE, ComputeClient
+from tests.support.resources import NETWORK, PLACEMENT, VOLUME
 from tests.support.waiting import wait_until
 
 FLAVOR = {"name": "m1.nano", "id": "42", "ram": 192, "disk": 1, "vcpus": 1}

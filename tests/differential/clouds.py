@@ -10,8 +10,8 @@ from unittest import mock
 import requests
 
 from tests.differential.notification_logs import NovaLogs, collect_from_kilonova
-from tests.http.compute.cloud import BASE, PASSWORD
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import BASE, PASSWORD
 
 METADATA_SECRET = "laboratory"
 CONFIG = f"""

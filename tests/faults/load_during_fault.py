@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kilonova.http.transport import WsgiTransport
-from tests.http.compute.cloud import login
-from tests.scenario.running_cloud import RunningCloud, delete, image, start_cloud, wait_for_status
 from tests.support.api_client import Response
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import login
+from tests.support.resources import delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
 SECONDS = float(os.environ.get("KILONOVA_TEST_FAULT_SECONDS", "3"))

@@ -13,8 +13,8 @@ import pytest
 
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.faults.load_during_fault import SECONDS
-from tests.scenario.running_cloud import create, wait_for_status
 from tests.support.cloud_process import NETWORKS, CloudProcess, up
+from tests.support.resources import create, wait_for_status
 
 pytestmark = pytest.mark.full
 

@@ -14,9 +14,9 @@ import pytest
 
 from kilonova.sql.engine import Database
 from tests.faults.load_during_fault import assert_recovers, build_usual_requests, cloud, send_requests_continuously
-from tests.http.compute.cloud import BASE
-from tests.scenario.running_cloud import IMAGE, image
 from tests.support.api_client import Response
+from tests.support.compute_client import BASE
+from tests.support.resources import IMAGE, image
 
 pytestmark = pytest.mark.background_errors
 

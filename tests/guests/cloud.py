@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from kilonova.rootless.client import RootlessNamespace
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario import running_cloud
-from tests.scenario.running_cloud import NETWORK
+from tests.support import resources
 from tests.support.cloud_process import CloudProcess
+from tests.support.compute_client import ComputeClient
 from tests.support.processes import KILONOVA
+from tests.support.resources import NETWORK
 from tests.support.waiting import wait_until
 
 T = TypeVar("T")
@@ -76,7 +76,7 @@ class GuestCloud:
     @property
     def image(self) -> str:
         """The id of the image tiny."""
-        return running_cloud.image(self.demo, "tiny")
+        return resources.image(self.demo, "tiny")
 
     def add(self, kind: str, **values: Any) -> str:
         """Create a resource of the network service as demo; its id."""
@@ -91,7 +91,7 @@ class GuestCloud:
         """Ask for a server of demo: m1.nano, tiny, on the network private, with only port 22 open."""
         image = {} if "block_device_mapping_v2" in values else {"imageRef": self.image}
         usual = {"name": name, "key_name": "kilonova", "security_groups": [{"name": "ssh"}], **image}
-        self.guests.append(Guest(self, running_cloud.create(self.demo, **usual | values), name))
+        self.guests.append(Guest(self, resources.create(self.demo, **usual | values), name))
         return self.guests[-1]
 
     def boot(self, name: str, **values: Any) -> Guest:
@@ -145,7 +145,7 @@ class Guest:
 
     def add_floating_ip(self, network: str) -> str:
         """Create the floating IP for logins in the external network of this name, and return its address."""
-        external = running_cloud.network(self.cloud.demo, network)
+        external = resources.network(self.cloud.demo, network)
         made = self.cloud.add("floatingip", floating_network_id=external, port_id=self.port["id"])
         shown = self.cloud.demo.get(f"/floatingips/{made}", service=NETWORK)["floatingip"]
         self._floating_ip = shown["floating_ip_address"]

@@ -14,7 +14,7 @@ from kilonova.rootless import libvirtd
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests.cloud import GuestCloud
-from tests.scenario.running_cloud import NETWORK
+from tests.support.resources import NETWORK
 
 
 def differences(cloud: GuestCloud, hosts: int) -> list[str]:

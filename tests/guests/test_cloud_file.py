@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from tests.guests.cloud import PATIENCE, running
-from tests.scenario import running_cloud
+from tests.support import resources
 
 pytestmark = pytest.mark.full
 
@@ -21,7 +21,7 @@ networks:
 def test_a_guest_boots_with_the_declared_names_and_hosts_cannot_be_declared(tmp_path):
     (file := tmp_path / "cloud.yaml").write_text(FILE)
     with running(tmp_path / "state", f"--cloud-file={file}") as cloud:
-        office = running_cloud.network(cloud.demo, "office")
+        office = resources.network(cloud.demo, "office")
         guest = cloud.boot("web", flavorRef="101", availability_zone="az1", networks=[{"uuid": office}])
         assert f"inet {guest.fixed_ip}/24" in cloud.kilonova("ssh", "web", "--", "ip", "address")
         assert guest.add_floating_ip("ext-net").startswith("127.103.0.")

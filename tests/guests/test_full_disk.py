@@ -13,8 +13,8 @@ import pytest
 
 from kilonova.disk_images.files import MIB
 from tests.guests.cloud import PATIENCE, GuestCloud, output, running, wait_long
-from tests.scenario import running_cloud
-from tests.scenario.running_cloud import VOLUME
+from tests.support import resources
+from tests.support.resources import VOLUME
 
 pytestmark = [pytest.mark.root, pytest.mark.full, pytest.mark.skipif(os.geteuid() != 0, reason="Only root mounts.")]
 
@@ -43,23 +43,21 @@ def space_left(cloud: GuestCloud, megabytes: int) -> Iterator[None]:
 def test_a_download_and_a_copy_fail_and_give_their_space_back(cloud: GuestCloud, tmp_path: Path) -> None:
     (tmp_path / "large.raw").write_bytes(b"\xf4" * 64 * MIB)
     cloud.kilonova("image", "add", tmp_path / "large.raw", "--name=large")
-    image = running_cloud.image(cloud.demo, "large")
-    source = running_cloud.volume(cloud.demo, imageRef=image)
+    image = resources.image(cloud.demo, "large")
+    source = resources.volume(cloud.demo, imageRef=image)
     with space_left(cloud, 48):
         fault = cloud.create("too-much", imageRef=image).becomes("ERROR").show()["fault"]
         assert "No space left" in str(fault)
         for origin in ({"imageRef": image}, {"source_volid": source}):
-            cloud.demo.ok("DELETE", f"/volumes/{running_cloud.volume(cloud.demo, 'error', **origin)}", service=VOLUME)
+            cloud.demo.ok("DELETE", f"/volumes/{resources.volume(cloud.demo, 'error', **origin)}", service=VOLUME)
         assert not list(cloud.directory.rglob("*.part"))
         assert shutil.disk_usage(cloud.directory).free > 40 * MIB
     cloud.create("fits", imageRef=image).becomes("ACTIVE").delete()
 
 
 def test_a_guest_is_paused_and_loses_no_data(cloud: GuestCloud) -> None:
-    disk = {"uuid": running_cloud.volume(cloud.demo), "source_type": "volume", "destination_type": "volume"}
-    guest = cloud.boot(
-        "writer", imageRef=cloud.image, block_device_mapping_v2=[running_cloud.root_disk(cloud.image), disk]
-    )
+    disk = {"uuid": resources.volume(cloud.demo), "source_type": "volume", "destination_type": "volume"}
+    guest = cloud.boot("writer", imageRef=cloud.image, block_device_mapping_v2=[resources.root_disk(cloud.image), disk])
     command = guest.ssh("dd if=/dev/zero of=/dev/vdb bs=1M count=32 conv=fsync")
     with space_left(cloud, 16):
         writing = subprocess.Popen(command, stdin=subprocess.DEVNULL)

@@ -21,7 +21,7 @@ from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector, invariants
 from tests.guests.cloud import PATIENCE, Guest, GuestCloud, wait_long
-from tests.scenario import running_cloud
+from tests.support import resources
 
 pytestmark = pytest.mark.full
 
@@ -30,17 +30,17 @@ LONGEST_COMMAND = 0.4  # seconds, on an idle machine
 
 
 def attach_volume(guest: Guest) -> None:
-    body = {"volumeAttachment": {"volumeId": running_cloud.volume(guest.cloud.demo), "delete_on_termination": True}}
+    body = {"volumeAttachment": {"volumeId": resources.volume(guest.cloud.demo), "delete_on_termination": True}}
     guest.cloud.demo.at("2.79").request("POST", f"/servers/{guest.id}/os-volume_attachments", body)
 
 
 def attach_port(guest: Guest) -> None:
-    body = {"interfaceAttachment": {"net_id": running_cloud.network(guest.cloud.demo)}}
+    body = {"interfaceAttachment": {"net_id": resources.network(guest.cloud.demo)}}
     guest.cloud.demo.request("POST", f"/servers/{guest.id}/os-interface", body)
 
 
 def resize(guest: Guest) -> None:
-    running_cloud.act(guest.cloud.demo, guest.id, "resize", {"flavorRef": "larger"})
+    resources.act(guest.cloud.demo, guest.id, "resize", {"flavorRef": "larger"})
 
 
 def confirm(guest: Guest) -> None:
@@ -50,13 +50,11 @@ def confirm(guest: Guest) -> None:
 
 def revert(guest: Guest) -> None:
     guest.act("resize", {"flavorRef": "larger"}, then="VERIFY_RESIZE")
-    running_cloud.act(guest.cloud.demo, guest.id, "revertResize")
+    resources.act(guest.cloud.demo, guest.id, "revertResize")
 
 
 def migrate(guest: Guest) -> None:
-    running_cloud.act(
-        guest.cloud.admin.at("latest"), guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"}
-    )
+    resources.act(guest.cloud.admin.at("latest"), guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"})
 
 
 def delete(guest: Guest) -> None:
@@ -104,9 +102,7 @@ def emptied(cloud: GuestCloud) -> Iterator[None]:
 
 
 def create(cloud: GuestCloud) -> Guest:
-    server = running_cloud.create(
-        cloud.demo, name=NAME, flavorRef="small", imageRef=running_cloud.image(cloud.demo, "sector")
-    )
+    server = resources.create(cloud.demo, name=NAME, flavorRef="small", imageRef=resources.image(cloud.demo, "sector"))
     cloud.guests.append(Guest(cloud, server, NAME))
     return cloud.guests[-1]
 
@@ -172,7 +168,7 @@ def test_a_kill_leaves_nothing_half_done(
     kill(cloud, VICTIMS if victim == "all" else (victim,))
     cloud.admin.ok("DELETE", "/faults", service=LAB)
     if operation == "delete":
-        running_cloud.server_gone(cloud.demo, guest.id, PATIENCE)
+        resources.server_gone(cloud.demo, guest.id, PATIENCE)
         return
     wait_long(lambda: is_finished(guest), explain=guest.show)
     wait_until_consistent(cloud)

@@ -11,7 +11,7 @@ import pytest
 
 from tests.guests.cloud import Guest, GuestCloud, output, wait_long
 from tests.guests.outside import GREETING
-from tests.scenario.running_cloud import NETWORK
+from tests.support.resources import NETWORK
 
 USER_DATA = b"""#!/bin/sh
 mkdir /www; hostname >/www/index.html; httpd -p 8080 -h /www

@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.tiny_image import build
 from tests.guests.cloud import GuestCloud
-from tests.scenario import running_cloud
+from tests.support import resources
 
 pytestmark = pytest.mark.full
 HARDWARE = {
@@ -27,7 +27,7 @@ def test_it_boots_and_takes_address_and_files_from_a_config_drive(cloud: GuestCl
     network = cloud.add("network", name=name)
     cloud.add("subnet", network_id=network, ip_version=4, cidr="10.78.0.0/23", enable_dhcp=False)
     files = [{"path": "/srv/a note", "contents": b64encode(b"hello").decode()}]
-    image = running_cloud.image(cloud.demo, name)
+    image = resources.image(cloud.demo, name)
     guest = cloud.boot(
         name, imageRef=image, flavorRef="1", networks=[{"uuid": network}], config_drive=True, personality=files
     )

@@ -13,7 +13,7 @@ import pytest
 from kilonova.rootless import libvirtd, processes
 from tests.guests import boot_sector
 from tests.guests.cloud import Guest, GuestCloud, wait_long
-from tests.scenario import running_cloud
+from tests.support import resources
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +51,7 @@ def test_a_program_inside_has_its_user_and_the_usual_url(own: GuestCloud) -> Non
 def test_more_memory_than_the_machine_has_is_no_valid_host(own: GuestCloud) -> None:
     own.admin.ok("POST", "/flavors", {"flavor": {"name": "huge", "id": "huge", "ram": 2**24, "vcpus": 1, "disk": 1}})
     own.admin.ok("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"ram": -1}})
-    huge = Guest(own, running_cloud.create(own.demo, name="huge", flavorRef="huge", imageRef=own.image), "huge")
+    huge = Guest(own, resources.create(own.demo, name="huge", flavorRef="huge", imageRef=own.image), "huge")
     fault = huge.becomes("ERROR").show()["fault"]["message"]
     huge.delete()
     assert "No valid host" in fault
@@ -60,10 +60,8 @@ def test_more_memory_than_the_machine_has_is_no_valid_host(own: GuestCloud) -> N
 
 @pytest.mark.full
 def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, guest: Guest) -> None:
-    volume = own.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=running_cloud.VOLUME)["volume"]["id"]
-    wait_long(
-        lambda: own.demo.get(f"/volumes/{volume}", service=running_cloud.VOLUME)["volume"]["status"] == "available"
-    )
+    volume = own.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=resources.VOLUME)["volume"]["id"]
+    wait_long(lambda: own.demo.get(f"/volumes/{volume}", service=resources.VOLUME)["volume"]["status"] == "available")
     (file,) = (own.directory / "volumes").rglob(f"*{volume}*")
     with file.open("r+b") as data:
         data.write(b"kept")

@@ -8,8 +8,8 @@ import pytest
 
 from kilonova.embedded.volumes.volumes import POOLS
 from tests.guests.cloud import Guest, GuestCloud, wait_long
-from tests.scenario import running_cloud
-from tests.scenario.running_cloud import IMAGE, VOLUME
+from tests.support import resources
+from tests.support.resources import IMAGE, VOLUME
 
 
 class Volume:
@@ -131,11 +131,11 @@ def test_a_guest_boots_from_a_volume_which_is_copied_and_reimaged(cloud: GuestCl
     uploaded = volume.act(action, image_name="uploaded", disk_format="qcow2", force=True)[action]["image_id"]
     volume.has(status="in-use")
     assert cloud.demo.get(f"/images/{uploaded}", service=IMAGE)["status"] == "active"
-    running_cloud.act(cloud.demo, guest.id, "createImage", {"name": "of snapshots"})
-    for image in (running_cloud.image(cloud.demo, "of snapshots"), uploaded):
+    resources.act(cloud.demo, guest.id, "createImage", {"name": "of snapshots"})
+    for image in (resources.image(cloud.demo, "of snapshots"), uploaded):
         copy = cloud.boot("copy", imageRef=image)
         assert copy.run("cat note") == "mine"
         copy.delete()
-    running_cloud.act(cloud.demo.at("2.93"), guest.id, "rebuild", {"imageRef": cloud.image})
+    resources.act(cloud.demo.at("2.93"), guest.id, "rebuild", {"imageRef": cloud.image})
     guest.booted()
     assert "note" not in guest.run("ls")

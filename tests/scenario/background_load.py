@@ -6,8 +6,8 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.http.compute.cloud import BASE, ComputeClient
-from tests.scenario.running_cloud import IMAGE, create
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import IMAGE, create
 
 
 @contextmanager

@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.running_cloud import IMAGE, NETWORK, Redirected, RunningCloud
+from tests.support.cloud import Redirected, RunningCloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import IMAGE, NETWORK
 from tests.support.waiting import wait_until
 
 LAB = "/lab"

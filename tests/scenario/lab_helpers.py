@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.cmd.main import main
-from tests.scenario.running_cloud import RunningCloud
+from tests.support.cloud import RunningCloud
 
 LAB = "/lab"
 

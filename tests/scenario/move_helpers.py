@@ -4,16 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import (
-    NETWORK,
-    VOLUME,
-    RunningCloud,
-    boot,
-    volume,
-    wait_for_status,
-    wait_for_volume_status,
-)
+from tests.support.cloud import RunningCloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import NETWORK, VOLUME, boot, volume, wait_for_status, wait_for_volume_status
 
 HOST = "OS-EXT-SRV-ATTR:host"
 

@@ -7,7 +7,7 @@ import sqlalchemy as sa
 from kilonova.core.numa.serialization import load_host
 from kilonova.core.numa.topology import HostTopology
 from kilonova.core.pci.pools import from_json
-from tests.scenario.running_cloud import RunningCloud
+from tests.support.cloud import RunningCloud
 
 DEVICES = '{"vendor_id": "10de", "product_id": "20b5"}', '{"vendor_id": "8086"}'
 CONFIG = f"""

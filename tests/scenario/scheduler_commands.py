@@ -10,8 +10,8 @@ import pytest
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
-from tests.http.compute.cloud import BASE
-from tests.scenario.running_cloud import RunningCloud
+from tests.support.cloud import RunningCloud
+from tests.support.compute_client import BASE
 from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.scenario.running_cloud import RunningCloud
+from tests.support.cloud import RunningCloud
 
 CONFIG = """
 [oslo_messaging_notifications]

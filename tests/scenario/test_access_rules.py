@@ -7,7 +7,8 @@ import re
 from dataclasses import replace
 
 from kilonova.embedded.identity.access_rules import _matches
-from tests.scenario.running_cloud import IMAGE, VOLUME, image, start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.resources import IMAGE, VOLUME, image
 
 IDENTITY = "/identity/v3"
 

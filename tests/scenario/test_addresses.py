@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import NETWORK, NO_LEFTOVERS, RunningCloud, boot, delete, network, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import NETWORK, boot, delete, network
 from tests.support.waiting import wait_until
 
 

@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import boot
 from tests.scenario.password_search import find_files_containing
-from tests.scenario.running_cloud import create, wait_for_status
 from tests.support.cloud_process import NETWORKS, up
+from tests.support.resources import boot_bare, create, wait_for_status
 from tests.support.waiting import wait_until
 
 PASSWORD = "SeenNowhereOnTheDisk42"
@@ -22,7 +21,7 @@ def test_no_database_and_no_log_ever_holds_the_password_of_a_server(tmp_path: Pa
     slow.write_text("[DEFAULT]\ndebug = true\n[simulated]\nspawn_delay = 60\n")
     with up(state, *NETWORKS, end=signal.SIGKILL) as cloud:
         demo = cloud.login("demo")
-        boot(demo, name="finished", adminPass=PASSWORD)
+        boot_bare(demo, name="finished", adminPass=PASSWORD)
         assert find_files_containing(state, PASSWORD) == []
     with up(state, "--config-file", str(slow), end=signal.SIGKILL) as cloud:
         demo = cloud.login("demo")

@@ -15,9 +15,10 @@ from websockets.sync.client import ClientConnection, connect
 from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
-from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console, token_of
-from tests.scenario.running_cloud import boot, delete, settings, wait_for_status
+from tests.support.cloud import settings
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import boot, delete, wait_for_status
 
 pytestmark = pytest.mark.integration
 CONFIG = """

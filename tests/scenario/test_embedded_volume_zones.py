@@ -1,6 +1,7 @@
 """The embedded volume service serves the availability zones of compute."""
 
-from tests.scenario.running_cloud import VOLUME, start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.resources import VOLUME
 
 
 def test_a_volume_and_its_copy_are_in_a_zone_of_compute(tmp_path):

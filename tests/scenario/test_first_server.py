@@ -14,22 +14,9 @@ from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.running_cloud import (
-    IMAGE,
-    NETWORK,
-    NO_LEFTOVERS,
-    RunningCloud,
-    boot,
-    create,
-    create_http_server,
-    delete,
-    image,
-    network,
-    settings,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, create_http_server, settings, start_cloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, network, wait_for_status
 
 
 def own_image(client: ComputeClient) -> str:

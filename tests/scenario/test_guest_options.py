@@ -12,16 +12,15 @@ from kilonova.agent import guest_checks
 from kilonova.agent.settings import AgentSettings
 from kilonova.conf.load import ConfigError, load
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.scenario.running_cloud import (
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import (
     IMAGE,
-    RunningCloud,
     act,
     boot,
     create,
     delete,
     image,
     root_disk,
-    start_cloud,
     volume,
     wait_for_status,
     wait_for_volume_status,

@@ -15,8 +15,9 @@ from kilonova.cmd.main import main
 from kilonova.core import json
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.store import GuestStore
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import RunningCloud, act, boot, create, delete, start_cloud, wait_for_status
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import act, boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 

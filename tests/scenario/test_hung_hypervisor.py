@@ -6,8 +6,9 @@ import pytest
 
 from tests.scenario import scheduler_commands
 from tests.scenario.lab_helpers import add_fault, clear_faults
-from tests.scenario.running_cloud import act, boot, create, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import SERVICE, wait_for_decision
+from tests.support.cloud import start_cloud
+from tests.support.resources import act, boot, create, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"

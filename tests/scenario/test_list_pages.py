@@ -13,7 +13,8 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import build_requests
 from kilonova.sql.engine import Database
-from tests.scenario.running_cloud import RunningCloud, boot, start_cloud, volume, wait_for_volume_status
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import boot, volume, wait_for_volume_status
 from tests.unit.db.sample_rows import server as stored_server
 
 

@@ -12,8 +12,9 @@ import pytest
 
 from kilonova.core import clock
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import NO_LEFTOVERS, RunningCloud, delete, flavor, image, network, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import delete, flavor, image, network
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration

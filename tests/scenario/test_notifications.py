@@ -8,10 +8,9 @@ from unittest import mock
 
 from kilonova.scheduler.service import Scheduler
 from tests.http.compute.action_results import wait_for_latest_action
-from tests.http.compute.actions import act, wait_for_status
-from tests.http.compute.cloud import remove
-from tests.scenario.running_cloud import boot, create, start_cloud
 from tests.scenario.sent_notifications import CONFIG, sent
+from tests.support.cloud import start_cloud
+from tests.support.resources import act, boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 
@@ -21,7 +20,7 @@ def test_server_notifications_come_in_both_formats_with_the_requesting_user(tmp_
         server, user = boot(demo)["id"], here.demo.user
         demo.ok("POST", f"/servers/{server}/action", {"os-stop": None})
         wait_until(lambda: demo.get(f"/servers/{server}")["server"]["status"] == "SHUTOFF")
-        remove(demo, server)
+        delete(demo, server)
     told = [row for row in sent(here) if row["event_type"] != "service.create"]
     phases = [f"{name}.{phase}" for name in ("create", "power_off") for phase in ("start", "end")]
     phases += ["delete.start", "shutdown.start", "shutdown.end", "delete.end"]

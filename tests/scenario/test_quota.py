@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import VOLUME, RunningCloud, boot, create, delete, flavor, image, start_cloud, volume
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import VOLUME, boot, create, delete, flavor, image, volume
 
 pytestmark = pytest.mark.locking
 

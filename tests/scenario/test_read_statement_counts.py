@@ -14,8 +14,9 @@ import sqlalchemy as sa
 
 from kilonova.sql.connection import Connection
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import RunningCloud, boot, start_cloud
 from tests.sql_statements import Statements, recorded
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import boot
 from tests.support.tables import check_counts, read_table
 
 TABLE: Final = Path(__file__).with_name("read_statement_counts.txt")

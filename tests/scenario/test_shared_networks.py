@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import NETWORK, boot, start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.resources import NETWORK, boot
 
 
 def test_a_project_boots_on_a_network_that_is_shared_with_it(tmp_path: Path, cloud_databases: CloudDatabases) -> None:

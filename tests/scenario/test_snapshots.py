@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from tests.http.compute.action_results import console, wait_for_latest_action
-from tests.http.compute.actions import IMAGE, act, wait_for_status
-from tests.http.compute.cloud import ComputeClient, boot, login
-from tests.scenario.running_cloud import VOLUME, RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import IMAGE, VOLUME, act, boot_bare, wait_for_status
 from tests.support.waiting import wait_until
 
 
@@ -46,13 +46,13 @@ def names(client: ComputeClient, server: Any) -> list[str]:
 def on_volumes(client: ComputeClient, **properties: str) -> Any:
     disk = {"destination_type": "volume", "volume_size": 1}
     root = disk | {"source_type": "image", "uuid": upload(client, **properties), "boot_index": 0}
-    return boot(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
+    return boot_bare(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
 
 
 def test_a_snapshot_inherits_properties_and_has_the_disk(here: RunningCloud) -> None:
     demo = here.demo
     base = upload(demo, os_distro="debian", bittorrent="yes", img_signature="x")
-    server = boot(demo, imageRef=base)
+    server = boot_bare(demo, imageRef=base)
     image = take(demo, server, metadata={"why": "upgrade", "visibility": "public", "owner": "other"})
     wanted = {
         "status": "active", "visibility": "private", "owner": demo.project, "image_type": "snapshot", "why": "upgrade",
@@ -61,11 +61,11 @@ def test_a_snapshot_inherits_properties_and_has_the_disk(here: RunningCloud) -> 
     }  # fmt: skip
     assert {key: image.get(key) for key in wanted} == wanted
     assert wait_for_latest_action(demo, server) == ("createImage", [("compute_snapshot_instance", "Success")])
-    assert "boot 2 at" in console(demo, boot(demo, imageRef=image["id"]))
+    assert "boot 2 at" in console(demo, boot_bare(demo, imageRef=image["id"]))
 
 
 def test_the_minimums_of_a_snapshot_must_be_numbers(here: RunningCloud) -> None:
-    server = boot(here.demo, imageRef=upload(here.demo))
+    server = boot_bare(here.demo, imageRef=upload(here.demo))
     for key, value in (("min_ram", "much"), ("min_ram", "-1"), ("min_disk", "9" * 20)):
         body = {"createImage": {"name": "s", "metadata": {key: value}}}
         assert key in here.demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
@@ -80,7 +80,7 @@ def test_the_snapshot_of_a_root_volume_has_only_the_requested_min_disk(here: Run
 
 def test_older_microversions_answer_with_a_location_and_count_metadata(here: RunningCloud) -> None:
     demo = here.demo
-    server = boot(demo, imageRef=upload(demo))
+    server = boot_bare(demo, imageRef=upload(demo))
     path, backup = f"/servers/{server['id']}/action", {"name": "b", "backup_type": "daily"}
     many = {"createImage": {"name": "many", "metadata": {str(number): "" for number in range(129)}}}
     assert "image service" not in demo.at("2.38").refused(403, "POST", path, many)
@@ -97,13 +97,13 @@ def test_older_microversions_answer_with_a_location_and_count_metadata(here: Run
 
 
 def test_the_owner_of_a_server_sees_the_snapshot_of_an_administrator(here: RunningCloud) -> None:
-    image = take(here.admin, boot(here.demo, imageRef=upload(here.demo)))
+    image = take(here.admin, boot_bare(here.demo, imageRef=upload(here.demo)))
     assert here.demo.get(f"/images/{image['id']}", service=IMAGE)["owner"] == here.admin.project
 
 
 def test_rotation_deletes_only_the_projects_oldest_backups_of_the_type(here: RunningCloud) -> None:
     demo = here.demo
-    server = boot(demo, imageRef=upload(demo))
+    server = boot_bare(demo, imageRef=upload(demo))
     marks: dict[str, Any] = {"instance_uuid": server["id"], "image_type": "backup", "backup_type": "daily"}
     upload(here.admin, name="foreign", **marks)
     upload(demo, **marks | {"name": "protected", "protected": True})
@@ -120,7 +120,7 @@ def test_the_image_of_volumes_is_complete_at_once_and_boots(here: RunningCloud) 
     assert (image["status"], image["size"]) == ("active", 0)
     assert console(demo, server).endswith("file systems frozen\nfile systems thawed\n")
     assert wait_for_latest_action(demo, server) == ("createImage", [("api_snapshot_instance", "Success")])
-    attached = boot(demo, imageRef=image["id"])["os-extended-volumes:volumes_attached"]
+    attached = boot_bare(demo, imageRef=image["id"])["os-extended-volumes:volumes_attached"]
     sources = {demo.get(f"/volumes/{one['id']}", service=VOLUME)["volume"]["snapshot_id"] for one in attached}
     assert sources == {entry["snapshot_id"] for entry in json.loads(image["block_device_mapping"])}
     assert len(sources) == 2

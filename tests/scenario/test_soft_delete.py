@@ -7,16 +7,14 @@ from collections.abc import Iterator
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import (
-    NO_LEFTOVERS,
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import (
     VOLUME,
-    RunningCloud,
     act,
     boot,
     create,
     server_gone,
-    start_cloud,
     volume,
     volume_gone,
     wait_for_status,

@@ -9,8 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.running_cloud import RunningCloud, boot, create, delete, image, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import boot, create, delete, image
 
 VERSION = "2.96"
 

@@ -16,8 +16,9 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.http.operation import AnyOp
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
-from tests.http.compute.cloud import PASSWORD, ComputeClient, boot
-from tests.scenario.running_cloud import RunningCloud, create_remote_transport, start_cloud
+from tests.support.cloud import RunningCloud, create_remote_transport, start_cloud
+from tests.support.compute_client import PASSWORD, ComputeClient
+from tests.support.resources import boot_bare
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +30,7 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
 
 @pytest.fixture(scope="module")
 def server(cloud: RunningCloud) -> str:
-    return str(boot(cloud.admin)["id"])
+    return str(boot_bare(cloud.admin)["id"])
 
 
 def try_login(transport: WsgiTransport, password: str, **headers: str) -> int:

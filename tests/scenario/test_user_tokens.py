@@ -6,9 +6,10 @@ from dataclasses import replace
 from kilonova.core import clock
 from kilonova.embedded.identity import tokens
 from kilonova.workflows.steps import user_token
-from tests.http.compute.cloud import login
 from tests.scenario.password_search import find_files_containing
-from tests.scenario.running_cloud import IMAGE, act, boot, create, image, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import login
+from tests.support.resources import IMAGE, act, boot, create, image, wait_for_status
 from tests.support.waiting import wait_until
 
 CONFIG = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = both\n"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.http.compute.cloud import boot
 from tests.http.metadata.fake_vendor_service import serving
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.resources import boot_bare
 
 
 def test_a_failure_that_is_fatal_fails_the_creation_of_servers_with_a_config_drive(tmp_path: Path) -> None:
@@ -17,9 +17,9 @@ def test_a_failure_that_is_fatal_fails_the_creation_of_servers_with_a_config_dri
         )
         with start_cloud(tmp_path / "state", config=config) as here:
             demo = here.demo.at("2.96")
-            assert boot(demo, config_drive=True)["status"] == "ACTIVE"
+            assert boot_bare(demo, config_drive=True)["status"] == "ACTIVE"
             assert len(service.asked) == 1
             service.answer = ("500 Oops", b"")
-            assert boot(demo)["status"] == "ACTIVE"
-            failed = boot(demo, config_drive=True)
+            assert boot_bare(demo)["status"] == "ACTIVE"
+            failed = boot_bare(demo, config_drive=True)
             assert (failed["status"], "licences" in failed["fault"]["message"]) == ("ERROR", True)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import boot, image, start_cloud, volume, wait_for_volume_status
+from tests.support.cloud import start_cloud
+from tests.support.resources import boot, image, volume, wait_for_volume_status
 
 ELSEWHERE = "the server is in east, the volume in nova"
 

@@ -8,17 +8,15 @@ from typing import Any
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import (
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import (
     IMAGE,
-    NO_LEFTOVERS,
     VOLUME,
-    RunningCloud,
     act,
     boot,
     delete,
     image,
-    start_cloud,
     volume,
     volume_gone,
     wait_for_status,

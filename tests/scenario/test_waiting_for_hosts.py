@@ -13,7 +13,8 @@ from kilonova.http.server.settings import ServerSettings
 from kilonova.virt.driver import Devices
 from tests.http.compute.interfaces import attach, listed
 from tests.scenario.lab_helpers import add_fault, clear_faults, command
-from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, boot, delete, network, start_cloud, volume
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import NETWORK, VOLUME, boot, delete, network, volume
 from tests.support.waiting import wait_until
 
 Server = dict[str, Any]

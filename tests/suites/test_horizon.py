@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 import requests
 
-from tests.http.compute.cloud import PASSWORD
 from tests.ports import free_port
-from tests.scenario.running_cloud import RunningCloud, create_http_server, image, network, start_cloud
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
+from tests.support.cloud import RunningCloud, create_http_server, start_cloud
+from tests.support.compute_client import PASSWORD
+from tests.support.resources import image, network
 from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs/deploy/horizon.md"

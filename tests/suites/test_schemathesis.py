@@ -15,8 +15,8 @@ import pytest
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import format_version
 from tests.ports import free_port
-from tests.scenario.running_cloud import create_http_server, start_cloud
 from tests.suites.tempest.__main__ import PROGRAMS
+from tests.support.cloud import create_http_server, start_cloud
 
 SECONDS: Final = int(os.environ.get("KILONOVA_TEST_OPENAPI_SECONDS", "30"))
 CHECKS: Final = {

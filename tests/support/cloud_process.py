@@ -20,7 +20,7 @@ import yaml
 
 from kilonova.http.transport import SocketTransport
 from tests import exchanges
-from tests.http.compute import cloud as compute
+from tests.support import compute_client as compute
 from tests.support.processes import START_WITHIN, Process
 from tests.support.waiting import wait_until
 

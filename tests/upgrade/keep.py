@@ -20,8 +20,10 @@ from pathlib import Path
 from typing import Any
 
 from kilonova import __version__
-from tests.http.compute.cloud import BASE, ComputeClient
-from tests.scenario.running_cloud import (
+from tests.support import cloud_process
+from tests.support.cloud_process import NETWORKS, CloudProcess
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import (
     IMAGE,
     NETWORK,
     VOLUME,
@@ -35,8 +37,6 @@ from tests.scenario.running_cloud import (
     wait_for_status,
     wait_for_volume_status,
 )
-from tests.support import cloud_process
-from tests.support.cloud_process import NETWORKS, CloudProcess
 from tests.support.waiting import wait_until
 from tools.released import RELEASES, environment_of, export
 

@@ -11,7 +11,8 @@ from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import Cells
 from kilonova.cmd.main import main
 from kilonova.sql.engine import Database
-from tests.scenario.running_cloud import delete, image, network, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
+from tests.support.resources import delete, image, network, wait_for_status
 from tools.distribution import ROOT
 
 DERIVED = {

@@ -13,7 +13,7 @@ from kilonova.db.queries.workflows.journal_statements import LIVE
 from kilonova.embedded.volumes.volumes import POOLS
 from tests.contract.roles.compute_examples import EXAMPLES
 from tests.contract.roles.examples import format_operation_name
-from tests.scenario.running_cloud import NETWORK, VOLUME, image, network, volume, wait_for_volume_status
+from tests.support.resources import NETWORK, VOLUME, image, network, volume, wait_for_volume_status
 from tests.support.waiting import wait_until
 from tests.unit.http.raw_http import listening
 from tests.upgrade.keep import up

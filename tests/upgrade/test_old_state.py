@@ -13,17 +13,8 @@ from typing import Any
 import pytest
 
 from kilonova.cmd.main import main
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import (
-    IMAGE,
-    NETWORK,
-    VOLUME,
-    act,
-    delete,
-    image,
-    wait_for_status,
-    wait_for_volume_status,
-)
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE, NETWORK, VOLUME, act, delete, image, wait_for_status, wait_for_volume_status
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import SNAPSHOT, seen, up
 from tests.upgrade.released_state import unpack

@@ -11,7 +11,8 @@ from kilonova.cmd.main import main
 from tests.deploy.deployment import HOSTS, POOL, deployment
 from tests.deploy.temporary_databases import databases
 from tests.deploy.users_and_invariants import FLAVOR, DeploymentUsers, wait_until_consistent
-from tests.scenario.running_cloud import (
+from tests.support.processes import command, end
+from tests.support.resources import (
     act,
     create,
     image,
@@ -21,7 +22,6 @@ from tests.scenario.running_cloud import (
     wait_for_status,
     wait_for_volume_status,
 )
-from tests.support.processes import command, end
 from tests.upgrade.keep import up
 from tools.released import environment_of, release_names
 

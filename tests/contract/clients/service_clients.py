@@ -11,8 +11,8 @@ from kilonova.core.context import Context
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring.process_components import build_clients
 from tests.contract.clients import stand_ins
-from tests.http.compute.cloud import BASE, PASSWORD
-from tests.scenario.running_cloud import SECRETS, start_cloud
+from tests.support.cloud import SECRETS, start_cloud
+from tests.support.compute_client import BASE, PASSWORD
 
 
 class StatusRecordingTransport:

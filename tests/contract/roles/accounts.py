@@ -6,7 +6,7 @@ from itertools import count
 
 from kilonova.clients.rest import Transport
 from tests.contract.roles.tables import ROLES
-from tests.http.compute.cloud import PASSWORD, ComputeClient, login
+from tests.support.compute_client import PASSWORD, ComputeClient, login
 
 SERVICE_PASSWORD = "service-secret"
 IDENTITY = "/identity/v3"

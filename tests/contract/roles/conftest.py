@@ -9,7 +9,7 @@ import pytest
 from tests.contract.roles.accounts import Accounts
 from tests.contract.roles.examples import ExampleRunner
 from tests.contract.roles.quota_sets import set_quotas
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
 
 
 @pytest.fixture(scope="module")

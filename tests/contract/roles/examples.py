@@ -16,8 +16,8 @@ from typing import Any
 from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Version, Versions, format_version
 from tests.contract.roles.accounts import Accounts
-from tests.http.compute.cloud import ComputeClient
 from tests.support.api_client import Response
+from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 _NAME = re.compile(r"<([a-z 0-9]+)>")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.contract.roles.examples import Examples, ResourceRecipe
-from tests.http.compute.cloud import PASSWORD
+from tests.support.compute_client import PASSWORD
 
 _LOGIN = {
     "auth": {

@@ -19,8 +19,8 @@ from tests.deploy.users_and_invariants import DeploymentUsers
 from tests.guests.cloud import PATIENCE, output, wait_long
 from tests.guests.system.machines import QEMU_USER, Machine, connect_by_ssh, two_machines
 from tests.rabbitmq import broker
-from tests.scenario.running_cloud import create, delete, wait_for_status
 from tests.support.processes import KILONOVA, ROOT, Process, end
+from tests.support.resources import create, delete, wait_for_status
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
 

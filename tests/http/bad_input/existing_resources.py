@@ -7,7 +7,8 @@ import re
 from typing import Any
 
 from tests.http.bad_input.services import BY_NAME, UNKNOWN, Case
-from tests.http.compute.cloud import ComputeClient, boot
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare
 
 _FIELDS = {
     "network_id": "networks", "net_id": "networks", "floating_network_id": "public", "object_id": "security-groups",
@@ -85,7 +86,7 @@ class ExistingResources:
         """Create a server in the place of the last one, whose state an action has changed."""
         if "servers" in self.ids:
             self.admin.request("DELETE", f"/servers/{self.ids['servers']}")
-        self.ids["servers"] = boot(self.admin, imageRef=self.ids["images"])["id"]
+        self.ids["servers"] = boot_bare(self.admin, imageRef=self.ids["images"])["id"]
 
     def get_path(self, case: Case, values: dict[int, str] | None = None) -> str:
         """Return the operation's path with existing ids. values: other ones, by the position of the variable."""

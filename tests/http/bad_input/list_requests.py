@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.http.bad_input.services import TARGETS, Target
-from tests.http.compute.cloud import BASE, ComputeClient
+from tests.support.compute_client import BASE, ComputeClient
 
 LISTS = {
     "compute": "/servers", "placement": "/resource_providers", "identity": "/v3/projects", "image": "/v2/images",

@@ -14,7 +14,7 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Versions, format_version, parse
 from kilonova.placement import versions as placement
-from tests.http.compute.cloud import BASE, ComputeClient
+from tests.support.compute_client import BASE, ComputeClient
 
 UNKNOWN = "00000000-0000-4000-8000-000000000000"
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.support.api_client import Response
+from tests.support.compute_client import PASSWORD, ComputeClient, login
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration

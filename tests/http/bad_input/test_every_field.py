@@ -12,7 +12,7 @@ from kilonova.http.validate import Validator
 from kilonova.http.versions import at
 from tests.http.bad_input.request_bodies import FieldPath, iter_field_paths, with_value
 from tests.http.bad_input.services import UNKNOWN, Case, cases
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 LONE_SURROGATE = "\ud800"  # half of a character: no JSON text may hold it
 VALUES: tuple[Any, ...] = (

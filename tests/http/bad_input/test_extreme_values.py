@@ -25,7 +25,7 @@ from tests.http.bad_input.existing_resources import ExistingResources
 from tests.http.bad_input.list_requests import send_request
 from tests.http.bad_input.request_bodies import FieldPath, build_minimal_value, iter_field_paths, with_value
 from tests.http.bad_input.services import TARGETS, Case, Target
-from tests.scenario.running_cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)]
 

@@ -6,7 +6,8 @@ import pytest
 
 from tests.http.bad_input.list_requests import LISTS, by_service, send_request
 from tests.http.bad_input.services import BY_NAME, TARGETS, UNKNOWN, Target
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 POSTED = LISTS | {"scheduler": "/simulate"}
 """A path of each service that takes a POST."""
@@ -164,8 +165,8 @@ def test_an_odd_version_header_breaks_nothing(header: str, demo: ComputeClient) 
 def test_a_regular_expression_in_a_filter_cannot_block_the_api(
     pattern: str, demo: ComputeClient, admin: ComputeClient
 ) -> None:
-    made = boot(demo, name="a" * 254 + "!")["id"]
+    made = boot_bare(demo, name="a" * 254 + "!")["id"]
     # With backtracking, these would take longer than the timeout of the test.
     demo.ok("GET", f"/servers?name={pattern}")
     admin.at("2.102").ok("GET", f"/flavors?name={pattern}")
-    remove(demo, made)
+    delete(demo, made)

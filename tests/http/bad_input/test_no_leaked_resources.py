@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from tests.http.bad_input.services import UNKNOWN
-from tests.http.compute.cloud import ComputeClient, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import delete
 from tests.support.waiting import wait_until
 
 
@@ -153,7 +154,7 @@ def test_a_hint_with_an_unknown_or_foreign_id_leaks_no_resources(
     elif answer.status == 202:  # the scheduler ignores servers that are not there
         made = answer.body["server"]["id"]
         wait_until(lambda: demo.get(f"/servers/{made}")["server"]["status"] != "BUILD")
-        remove(demo, made)
+        delete(demo, made)
     wait_until(lambda: list_project_resources(demo) == before)
 
 
@@ -227,7 +228,7 @@ def test_the_legacy_api_drops_what_it_does_not_know(things: dict[str, str], demo
     answer = demo.request("GET", "/servers", service="/compute/v2", OpenStack_API_Version="compute 2.104")
     assert "openstack-api-version" not in answer.headers
     assert "vary" not in answer.headers
-    remove(demo, found["id"])
+    delete(demo, found["id"])
 
 
 def _built(client: ComputeClient, server: str) -> dict[str, Any] | None:

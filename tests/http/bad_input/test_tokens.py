@@ -9,7 +9,8 @@ import pytest
 
 from tests.http.bad_input.list_requests import LISTS, by_service, send_request
 from tests.http.bad_input.services import TARGETS, Target
-from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
+from tests.support.compute_client import BASE, PASSWORD, ComputeClient, login
+from tests.support.resources import boot_bare
 
 
 def path_for_demo(target: Target) -> str:
@@ -121,7 +122,7 @@ def test_removing_a_role_invalidates_the_token(admin: ComputeClient) -> None:
 
 
 def test_another_projects_things_do_not_exist(demo: ComputeClient, alt: ComputeClient) -> None:
-    server = boot(demo)["id"]
+    server = boot_bare(demo)["id"]
     volume = demo.ok("POST", "/v3/volumes", {"volume": {"size": 1}}, service="/volume")["volume"]["id"]
     network = demo.ok("POST", "/v2.0/networks", {"network": {"name": "n"}}, service="/networking")["network"]["id"]
     image = demo.ok("POST", "/v2/images", {"name": "i", "visibility": "private"}, service="/image")["id"]

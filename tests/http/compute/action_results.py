@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.actions import act
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import act
 from tests.support.waiting import wait_until
 
 

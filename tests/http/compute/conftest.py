@@ -13,8 +13,9 @@ import pytest
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.wiring.process_components import Cloud
-from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.resources import boot_bare, delete
 
 
 @pytest.fixture(scope="module")
@@ -77,8 +78,8 @@ def reader(transport: WsgiTransport, admin: ComputeClient, demo: ComputeClient) 
 @pytest.fixture
 def server(demo: ComputeClient) -> Iterator[dict[str, object]]:
     """A server of demo's that is ACTIVE, as `GET /servers/{id}` shows it at 2.37; deleted at the end."""
-    made = boot(demo)
+    made = boot_bare(demo)
     assert made["status"] == "ACTIVE", made.get("fault")
     yield made
     if demo.status("GET", f"/servers/{made['id']}") != 404:
-        remove(demo, made["id"])
+        delete(demo, made["id"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 NET, PLACEMENT = "/networking/v2.0", "/placement"

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 HOST, OTHER_HOST = "sim-0003", "sim-0004"
 
@@ -154,21 +155,21 @@ def test_a_zone_takes_servers_and_they_never_leave_it(make: Make, admin: Compute
     number = make("home", availability_zone="z-home")["id"]
     make("elsewhere", availability_zone="z-else")
     act(admin, number, "add_host", host=OTHER_HOST)
-    server = boot(admin, availability_zone="z-home")
+    server = boot_bare(admin, availability_zone="z-home")
     assert server["OS-EXT-SRV-ATTR:host"] == OTHER_HOST
     assert server["OS-EXT-AZ:availability_zone"] == "z-home"
     refused(admin, 409, number, "remove_host", host=OTHER_HOST)
     refused(admin, 400, number, "set_metadata", metadata={"availability_zone": "z-else"})
     admin.refused(400, "PUT", f"/os-aggregates/{number}", {"aggregate": {"availability_zone": "z-else"}})
     act(admin, number, "set_metadata", metadata={"availability_zone": "z-home", "more": "x"})
-    remove(admin, server["id"])
+    delete(admin, server["id"])
     act(admin, number, "remove_host", host=OTHER_HOST)
 
 
 def test_a_host_with_servers_joins_no_zone_but_its_own(make: Make, admin: ComputeClient) -> None:
-    server = boot(admin, availability_zone=f"nova:{HOST}")
+    server = boot_bare(admin, availability_zone=f"nova:{HOST}")
     number = make("late", availability_zone="z-late")["id"]
     refused(admin, 409, number, "add_host", host=HOST)
     act(admin, make("zoneless")["id"], "add_host", host=HOST)
-    remove(admin, server["id"])
+    delete(admin, server["id"])
     act(admin, number, "add_host", host=HOST)

@@ -11,7 +11,7 @@ from kilonova.core import ids, json
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 VOLUMES = "/volume/v3"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 
 def test_users_see_names_without_hosts(demo: ComputeClient) -> None:

@@ -11,8 +11,8 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from kilonova.core import ids, json
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import ComputeClient
 from tests.support.fake_port import serve_app
 
 PATH = "/os-baremetal-nodes"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kilonova.core import ids
 from kilonova.virt.simulated.store import GuestStore
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
 from tests.support.waiting import wait_until
 
 

@@ -11,8 +11,9 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient, boot, login
-from tests.scenario.running_cloud import NETWORK, RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import NETWORK, boot_bare
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}
@@ -24,7 +25,9 @@ def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningClo
     with start_cloud(tmp_path_factory.mktemp("down") / "state", hosts=1) as cloud:
         (network,) = cloud.demo.get("/networks?name=private", service=NETWORK)["networks"]
         client = cloud.demo.at("2.96")
-        here, lost = (boot(client, name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("here", "lost"))
+        here, lost = (
+            boot_bare(client, name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("here", "lost")
+        )
         move_to_down_cell(cloud, lost)
         yield cloud, here, lost
 
@@ -118,13 +121,13 @@ def test_the_rest_of_the_cloud_works(found: tuple[RunningCloud, str, str]) -> No
         "/os-server-groups", "/os-simple-tenant-usage",
     ):  # fmt: skip
         admin.get(path)
-    assert boot(cloud.demo.at("2.96"), name="new")["status"] == "ACTIVE"
+    assert boot_bare(cloud.demo.at("2.96"), name="new")["status"] == "ACTIVE"
 
 
 def test_a_deployment_can_refuse_lists_that_lack_servers(tmp_path: Path) -> None:
     option = "[api]\nlist_records_by_skipping_down_cells = false\n"
     with start_cloud(tmp_path / "state", hosts=1, config=option) as cloud:
-        server = boot(cloud.demo)["id"]
+        server = boot_bare(cloud.demo)["id"]
         move_to_down_cell(cloud, server)
         assert "does not answer" in cloud.demo.at("2.68").refused(500, "GET", "/servers")
         assert [row["id"] for row in cloud.demo.at("2.69").get("/servers")["servers"]] == [server]

@@ -13,8 +13,17 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import build_requests, servers
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.running_cloud import VOLUME, image, network, volume, volume_gone, wait_for_volume_status
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import (
+    VOLUME,
+    boot_bare,
+    delete,
+    image,
+    network,
+    volume,
+    volume_gone,
+    wait_for_volume_status,
+)
 from tests.unit.db.sample_rows import server as stored_server
 
 Row = dict[str, Any]
@@ -63,7 +72,7 @@ REFUSED: tuple[tuple[str, str, int, str, Any, str], ...] = (
 def ids(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     """A server with a volume, another volume, and a private flavor."""
     attached, other = volume(demo), volume(demo)
-    server = boot(demo)["id"]
+    server = boot_bare(demo)["id"]
     body = {"volumeAttachment": {"volumeId": attached}}
     demo.ok("POST", f"/servers/{server}/os-volume_attachments", body)
     wait_for_volume_status(demo, attached, "in-use")
@@ -72,7 +81,7 @@ def ids(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     admin.ok("POST", "/flavors/refusing/action", {"addTenantAccess": {"tenant": demo.project}})
     yield {"server": server, "volume": attached, "other": other, "private": "refusing", "project": demo.project}
     admin.ok("DELETE", "/flavors/refusing")
-    remove(demo, server)
+    delete(demo, server)
     for one in attached, other:
         wait_for_volume_status(demo, one, "available")
         demo.ok("DELETE", f"/volumes/{one}", service=VOLUME)
@@ -157,14 +166,14 @@ def test_a_user_does_not_unlock_what_an_administrator_has_locked(
 def test_a_server_without_a_host_rejects_actions_that_need_one(demo: ComputeClient, admin: ComputeClient) -> None:
     huge = {"name": "huge", "id": "huge", "ram": 40_000, "vcpus": 1, "disk": 900_000}
     admin.ok("POST", "/flavors", {"flavor": huge})
-    server = boot(demo, flavorRef="huge")
+    server = boot_bare(demo, flavorRef="huge")
     assert server["status"] == "ERROR"
     path = f"/servers/{server['id']}/action"
     assert demo.refused(409, "POST", path, {"os-getConsoleOutput": {}}) == (
         f"Instance {server['id']} is not ready: it is not on a host while it is in vm_state error"
     )
     assert demo.refused(409, "POST", path, {"reboot": {"type": "HARD"}}).endswith("it has never been active")
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     admin.ok("DELETE", "/flavors/huge")
 
 
@@ -197,7 +206,7 @@ def test_a_server_is_not_rescued_while_one_of_its_volumes_is_changed(
 
 def test_an_interface_is_detached_once(demo: ComputeClient, cell: Database) -> None:
     """The first request is written to the database, because a simulated guest lets go at once."""
-    server = boot(demo, networks=[{"uuid": network(demo)}])["id"]
+    server = boot_bare(demo, networks=[{"uuid": network(demo)}])["id"]
     with cell.read() as connection:
         found = servers.read(connection, server)
     assert found is not None
@@ -206,13 +215,13 @@ def test_an_interface_is_detached_once(demo: ComputeClient, cell: Database) -> N
         servers.update(connection, server, {"network_info": [vif | {"detaching": True}]})
     said = demo.refused(409, "DELETE", f"/servers/{server}/os-interface/{vif['id']}")
     assert said == f"Port {vif['id']} is already being detached from instance {server}."
-    remove(demo, server)
+    delete(demo, server)
 
 
 def test_a_snapshot_is_not_taken_by_several_servers(demo: ComputeClient, admin: ComputeClient) -> None:
     shared = volume(demo, volume_type="multiattach")
     newer = demo.at("2.60")
-    both = [boot(demo)["id"] for _ in range(2)]
+    both = [boot_bare(demo)["id"] for _ in range(2)]
     for server in both:
         newer.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": shared}})
         wait_for_volume_status(demo, shared, "in-use")
@@ -221,7 +230,7 @@ def test_a_snapshot_is_not_taken_by_several_servers(demo: ComputeClient, admin: 
     said = admin.refused(400, "POST", "/os-assisted-volume-snapshots", body)
     assert said.startswith(f"Volume {shared} is attached to several instances")
     for server in both:
-        remove(demo, server)
+        delete(demo, server)
     wait_for_volume_status(demo, shared, "available")
     demo.ok("DELETE", f"/volumes/{shared}", service=VOLUME)
 
@@ -237,4 +246,4 @@ def test_a_server_that_is_being_scheduled_is_not_changed(demo: ComputeClient, st
     database.dispose()
     said = demo.at("2.26").refused(409, "PUT", f"/servers/{waiting.uuid}/tags", {"tags": []})
     assert said == f"Instance {waiting.uuid} is not ready: it is still being scheduled."
-    remove(demo, waiting.uuid)
+    delete(demo, waiting.uuid)

@@ -14,7 +14,7 @@ from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Version, at, format_version, parse
 from tests.http.bad_input.request_bodies import build_minimal_value
 from tests.http.bad_input.services import BY_NAME, Case
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 EVERY = [parse(text) for text in VERSIONS.lines]
 ELSEWHERE = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 LEGACY = "/compute/v2"
 

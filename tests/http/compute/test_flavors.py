@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 
 def test_a_new_private_flavor_is_open_to_no_project(admin: ComputeClient) -> None:

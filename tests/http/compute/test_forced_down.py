@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 VOLUME = "/volume/v3"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 HOST = "/os-hosts/sim-0003"
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 BASIC = {"id", "hypervisor_hostname", "state", "status"}
 FULL = BASIC | {"hypervisor_type", "hypervisor_version", "host_ip", "service"}

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import IMAGE
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE
 
 
 @pytest.fixture

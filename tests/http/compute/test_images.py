@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import IMAGE, boot, delete, start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE, boot, delete
 
 BASE = "http://127.0.0.1:8774"
 CIRROS = "cirros-0.6.3-x86_64-disk"

@@ -12,7 +12,8 @@ from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.fields import Schema
 from kilonova.http.validate import clean_legacy_body
 from kilonova.http.versions import at
-from tests.http.compute.cloud import BASE, ComputeClient, remove
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import delete
 from tests.support.waiting import wait_until
 
 LEGACY = "/compute/v2"
@@ -92,7 +93,7 @@ def test_a_server_is_made_from_a_body_that_the_newer_api_refuses(demo: ComputeCl
     assert demo.get(f"/servers/{made}")["server"]["name"] == "spaced"
     wrong = {"metadata": {"no/slash": "b"}}
     assert demo.status("POST", f"/servers/{made}/metadata", wrong, service=LEGACY) == 400
-    remove(demo, made)
+    delete(demo, made)
 
 
 def test_the_quota_of_a_class_and_an_action_ignore_unknown_members(admin: ComputeClient) -> None:

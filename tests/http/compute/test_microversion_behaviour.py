@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.running_cloud import VOLUME
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import VOLUME, boot_bare, delete
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
 def server(demo: ComputeClient) -> Iterator[str]:
     """A server in the project demo that no test of this module changes permanently."""
-    made = boot(demo, name="behaves")["id"]
+    made = boot_bare(demo, name="behaves")["id"]
     yield made
-    remove(demo, made)
+    delete(demo, made)
 
 
 def test_2_2_and_2_92_key_pairs_answer_as_created_and_are_imported_only(demo: ComputeClient) -> None:
@@ -62,8 +62,8 @@ def test_2_19_a_server_without_a_description_has_none_instead_of_its_name(demo: 
 
 
 def test_2_21_actions_of_a_deleted_server_are_found(demo: ComputeClient) -> None:
-    made = boot(demo)["id"]
-    remove(demo, made)
+    made = boot_bare(demo)["id"]
+    delete(demo, made)
     assert demo.at("2.20").status("GET", f"/servers/{made}/os-instance-actions") == 404
     actions = demo.at("2.21").get(f"/servers/{made}/os-instance-actions")["instanceActions"]
     assert [action["action"] for action in actions] == ["delete", "create"]
@@ -133,12 +133,12 @@ def test_2_60_a_server_takes_a_volume_that_may_be_attached_to_several(admin: Com
         return str(admin.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"])
 
     wait_until(lambda: status() == "available")
-    own = boot(admin)["id"]
+    own = boot_bare(admin)["id"]
     path, body = f"/servers/{own}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}}
     assert "2.60" in admin.at("2.59").refused(400, "POST", path, body)
     admin.at("2.60").ok("POST", path, body)
     wait_until(lambda: status() == "in-use")
-    remove(admin, own)
+    delete(admin, own)
     wait_until(lambda: status() == "available")
     admin.ok("DELETE", f"/volumes/{volume}", service=VOLUME)
 
@@ -172,7 +172,7 @@ def test_2_86_extra_specs_that_are_known_have_valid_values(admin: ComputeClient)
 
 
 def test_2_101_attaching_a_volume_answers_at_once(demo: ComputeClient) -> None:
-    own = boot(demo)["id"]
+    own = boot_bare(demo)["id"]
     path = f"/servers/{own}/os-volume_attachments"
     for version, status in ("2.100", 200), ("2.101", 202):
         volume = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"]
@@ -181,7 +181,7 @@ def test_2_101_attaching_a_volume_answers_at_once(demo: ComputeClient) -> None:
         answer = demo.at(version).request("POST", path, body)
         assert (answer.status, answer.body is None) == (status, status == 202)
         wait_until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "in-use")  # noqa: B023
-    remove(demo, own)
+    delete(demo, own)
 
 
 def test_2_102_flavors_are_found_by_name(admin: ComputeClient) -> None:
@@ -193,7 +193,7 @@ def test_2_102_flavors_are_found_by_name(admin: ComputeClient) -> None:
 
 
 def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: ComputeClient) -> None:
-    own = boot(demo)["id"]
+    own = boot_bare(demo)["id"]
     zone = demo.get(f"/servers/{own}")["server"]["OS-EXT-AZ:availability_zone"]
     path, newest = f"/servers/{own}", demo.at("2.104")
 
@@ -205,7 +205,7 @@ def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: ComputeClien
     assert pinned_to(zone) == pinned_to(zone) == (200, zone)
     assert pinned_to("elsewhere") == (409, zone)
     assert pinned_to(None) == pinned_to(None) == (200, None)
-    remove(demo, own)
+    delete(demo, own)
 
 
 def test_2_27_and_2_46_headers_of_later_versions_are_sent_and_heard_at_every_version(demo: ComputeClient) -> None:

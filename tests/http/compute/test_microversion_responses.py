@@ -11,8 +11,8 @@ from typing import Any, Final
 import pytest
 
 from kilonova.api.compute.versions import VERSIONS
-from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.running_cloud import NETWORK, VOLUME
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import NETWORK, VOLUME, boot_bare, delete
 from tests.support.waiting import wait_until
 
 EVERY: Final = list(VERSIONS.lines)
@@ -155,7 +155,7 @@ def made(admin: ComputeClient) -> Iterator[dict[str, str]]:
         "volume": admin.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"],
     }
     (network,) = admin.get("/networks?name=private", service=NETWORK)["networks"]
-    ids["server"] = server = boot(
+    ids["server"] = server = boot_bare(
         newer, networks=[{"uuid": network["id"]}], key_name="changes", metadata={"a": "b"}, tags=["t"]
     )["id"]
     wait_until(lambda: admin.get(f"/volumes/{ids['volume']}", service=VOLUME)["volume"]["status"] == "available")
@@ -165,7 +165,7 @@ def made(admin: ComputeClient) -> Iterator[dict[str, str]]:
     ids["port"] = newer.get(f"/servers/{server}/os-interface")["interfaceAttachments"][0]["port_id"]
     ids["request"] = newer.get(f"/servers/{server}/os-instance-actions")["instanceActions"][-1]["request_id"]
     yield ids
-    remove(newer, server)
+    delete(newer, server)
     for path in ("/os-server-groups/{group}", "/os-aggregates/{aggregate}", "/os-keypairs/changes"):
         newer.ok("DELETE", path.format_map(ids))
     admin.ok("DELETE", f"/volumes/{ids['volume']}", service=VOLUME)

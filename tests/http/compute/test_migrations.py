@@ -11,7 +11,8 @@ import pytest
 from kilonova.core import ids
 from kilonova.db.cell_schema import migrations
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
+from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.resources import boot_bare, delete
 
 Record = dict[str, Any]
 HOSTS = {
@@ -23,9 +24,9 @@ HOSTS = {
 @pytest.fixture(scope="module")
 def moved(demo: ComputeClient) -> Iterator[str]:
     """A server of demo's."""
-    server = boot(demo)["id"]
+    server = boot_bare(demo)["id"]
     yield server
-    remove(demo, server)
+    delete(demo, server)
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 NET = "/networking/v2.0"
 

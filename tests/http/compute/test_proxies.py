@@ -7,7 +7,7 @@ import re
 from kilonova.api.compute import proxies
 from kilonova.http.operation_discovery import collect_operations
 from kilonova.http.versions import format_version, parse
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 
 def test_a_proxied_operation_is_not_found_after_its_last_version(demo: ComputeClient) -> None:

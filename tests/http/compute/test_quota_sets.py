@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 LASTING = {"cores", "instances", "key_pairs", "metadata_items", "ram"}
 GROUPS = {"server_groups", "server_group_members"}
@@ -75,7 +76,7 @@ def test_a_project_s_own_limits_come_before_the_class_s(admin: ComputeClient, de
 
 
 def test_usage_is_shown_and_is_the_least_limit(admin: ComputeClient, demo: ComputeClient, path: str) -> None:
-    server = boot(demo)
+    server = boot_bare(demo)
     detail = demo.get(path + "/detail")["quota_set"]
     assert detail["instances"] == {"limit": 10, "in_use": 1, "reserved": 0}
     assert detail["ram"]["in_use"] == 192
@@ -89,7 +90,7 @@ def test_usage_is_shown_and_is_the_least_limit(admin: ComputeClient, demo: Compu
         "/servers",
         {"server": {"name": "s", "flavorRef": "42", "imageRef": server["image"]["id"], "networks": "none"}},
     )
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 @pytest.mark.parametrize(
@@ -202,7 +203,7 @@ def test_the_limits_of_class_project_and_user_hold_for_what_comes_with_a_new_ser
     admin.ok("PUT", "/os-quota-class-sets/default", {"quota_class_set": {resource: limit}})
     demo.refused(403, "POST", "/servers", too_much)
     change(admin, path, **{resource: limit + 1})
-    remove(demo, demo.ok("POST", "/servers", too_much, status=202)["server"]["id"])
+    delete(demo, demo.ok("POST", "/servers", too_much, status=202)["server"]["id"])
     change(admin, f"{path}?user_id={demo.user}", **{resource: limit})
     demo.refused(403, "POST", "/servers", too_much)
     admin.ok("PUT", "/os-quota-class-sets/default", {"quota_class_set": {resource: default}})

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from kilonova.api.compute.removed_operations import OPS
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 
 @pytest.mark.parametrize("version", ["2.1", "2.36", "latest"])

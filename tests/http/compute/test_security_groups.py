@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.support.api_client import Response
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 NET = "/networking/v2.0"
 
@@ -18,9 +19,9 @@ NET = "/networking/v2.0"
 def connected(demo: ComputeClient) -> Iterator[str]:
     """A server with a port on the private network."""
     network = demo.get("/networks?name=private", service=NET)["networks"][0]["id"]
-    server = boot(demo, networks=[{"uuid": network}])["id"]
+    server = boot_bare(demo, networks=[{"uuid": network}])["id"]
     yield server
-    remove(demo, server)
+    delete(demo, server)
 
 
 @pytest.fixture

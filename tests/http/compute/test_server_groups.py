@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import delete
 
 Make = Callable[..., dict[str, Any]]
 
@@ -108,7 +109,7 @@ def test_members_are_the_existing_servers(make: Make, demo: ComputeClient, spell
     server = demo.at("2.37").ok("POST", "/servers", body)["server"]["id"]
     path = f"/os-server-groups/{group}"
     assert demo.get(path)["server_group"]["members"] == [server]
-    remove(demo, server)
+    delete(demo, server)
     assert demo.get(path)["server_group"]["members"] == []
 
 
@@ -143,6 +144,6 @@ def test_a_deleted_server_counts_no_more_as_a_member(make: Make, demo: ComputeCl
     admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"server_group_members": 1}})
     member = demo.at("2.37").ok("POST", "/servers", body)["server"]["id"]
     assert "server_group_members" in demo.at("2.37").refused(403, "POST", "/servers", body)
-    remove(demo, member)
-    remove(demo, demo.at("2.37").ok("POST", "/servers", body)["server"]["id"])
+    delete(demo, member)
+    delete(demo, demo.at("2.37").ok("POST", "/servers", body)["server"]["id"])
     admin.ok("DELETE", f"/os-quota-sets/{demo.project}", status=202)

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 HOST, DOOMED = "sim-0002", "sim-0005"
@@ -77,17 +78,17 @@ def test_a_disabled_host_gets_no_servers(admin: ComputeClient, enabled: str) -> 
     assert answer["service"]["status"] == "disabled"
     assert answer["service"]["disabled_reason"] == "new disk"
     assert answer["service"]["zone"] == "nova"
-    refused = boot(admin.at("2.74"), host=HOST)  # at once, before placement has the trait
+    refused = boot_bare(admin.at("2.74"), host=HOST)  # at once, before placement has the trait
     assert (refused["status"], refused["fault"]["code"]) == ("ERROR", 500)
     assert "No valid host" in refused["fault"]["message"]
-    remove(admin, refused["id"])
+    delete(admin, refused["id"])
     wait_until(lambda: "COMPUTE_STATUS_DISABLED" in traits(admin, HOST))
     again = latest.ok("PUT", f"/os-services/{enabled}", {"status": "enabled"})["service"]
     assert (again["status"], again["disabled_reason"]) == ("enabled", None)
     wait_until(lambda: "COMPUTE_STATUS_DISABLED" not in traits(admin, HOST))
-    server = boot(admin.at("2.74"), host=HOST)
+    server = boot_bare(admin.at("2.74"), host=HOST)
     assert server["OS-EXT-SRV-ATTR:host"] == HOST
-    remove(admin, server["id"])
+    delete(admin, server["id"])
 
 
 def test_a_fenced_host_counts_as_down(admin: ComputeClient, enabled: str) -> None:
@@ -163,7 +164,7 @@ def test_delete_needs_an_id_of_the_version(admin: ComputeClient, version: str, k
 def test_a_host_leaves_with_all_that_belongs_to_it_and_not_while_it_has_servers(admin: ComputeClient) -> None:
     latest = admin.at("2.53")
     for left in latest.get(f"/servers?all_tenants=1&host={DOOMED}")["servers"]:  # by other tests
-        remove(admin, left["id"])
+        delete(admin, left["id"])
     uuid = service(latest, DOOMED)["id"]
     group = latest.ok("POST", "/os-aggregates", {"aggregate": {"name": "last"}})["aggregate"]["id"]
     latest.ok("POST", f"/os-aggregates/{group}/action", {"add_host": {"host": DOOMED}})
@@ -171,9 +172,9 @@ def test_a_host_leaves_with_all_that_belongs_to_it_and_not_while_it_has_servers(
     (provider,) = admin.get(f"/resource_providers?name={DOOMED}", **placement)["resource_providers"]
     below = {"name": "below it", "parent_provider_uuid": provider["uuid"]}
     admin.ok("POST", "/resource_providers", below, **placement)
-    server = boot(admin, availability_zone=f"nova:{DOOMED}")
+    server = boot_bare(admin, availability_zone=f"nova:{DOOMED}")
     assert "servers" in latest.refused(409, "DELETE", f"/os-services/{uuid}")
-    remove(admin, server["id"])
+    delete(admin, server["id"])
     latest.ok("DELETE", f"/os-services/{uuid}", status=204)
     latest.refused(404, "DELETE", f"/os-services/{uuid}")
     assert latest.get(f"/os-aggregates/{group}")["aggregate"]["hosts"] == []

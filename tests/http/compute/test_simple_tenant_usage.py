@@ -9,7 +9,8 @@ import pytest
 
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 USAGE = "/os-simple-tenant-usage"
 DAY = "start=2020-01-01T06:00:00&end=2020-01-02T06:00:00"
@@ -24,13 +25,13 @@ def ran(demo: ComputeClient, alt: ComputeClient, cell: Database) -> Iterator[lis
         (demo, datetime(2020, 1, 2, 6), None),
         (alt, datetime(2020, 1, 2), None),
     ]
-    made = [boot(client, name=f"ran-{number}")["id"] for number, (client, _, _) in enumerate(times)]
+    made = [boot_bare(client, name=f"ran-{number}")["id"] for number, (client, _, _) in enumerate(times)]
     with cell.write() as connection:
         for uuid, (_, launched, terminated) in zip(made, times, strict=True):
             servers.update(connection, uuid, {"launched_at": launched, "terminated_at": terminated})
     yield made
     for uuid, (client, _, _) in zip(made, times, strict=True):
-        remove(client, uuid)
+        delete(client, uuid)
 
 
 def test_the_usage_of_a_project_is_that_of_its_servers_in_the_period(demo: ComputeClient, ran: list[str]) -> None:

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 REGISTERED = {"servers": 2, "class:VCPU": 3, "server_key_pairs": 1, "server_groups": 0, "server_metadata_items": 1}
 
@@ -38,12 +39,12 @@ def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
 
 def test_servers_are_counted_with_their_resources(clients: tuple[ComputeClient, ComputeClient]) -> None:
     _, member = clients
-    first = boot(member)
+    first = boot_bare(member)
     refused = member.refused(403, "POST", "/servers", new_server(member, min_count=2))
     assert "Quota exceeded for servers: Requested 2, but already used 1 of 2 servers." in refused
     refused = member.refused(403, "POST", "/servers", new_server(member, flavorRef="4"))
     assert "Quota exceeded for class:VCPU: Requested 4, but already used 1 of 3 class:VCPU." in refused
-    remove(member, first["id"])
+    delete(member, first["id"])
 
 
 def test_a_project_has_limits_of_its_own(clients: tuple[ComputeClient, ComputeClient]) -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 
 @pytest.fixture(scope="module")

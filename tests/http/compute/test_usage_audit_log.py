@@ -16,7 +16,7 @@ from kilonova.core.audit_period import AuditPeriod
 from kilonova.db.cell_schema import instances, usage_audits
 from kilonova.db.queries import usage_audits as queries
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 PATH = "/os-instance_usage_audit_log"
 MONTH = AuditPeriod()

@@ -10,7 +10,7 @@ import pytest
 
 from tests.http.bad_input.list_requests import send_request
 from tests.http.bad_input.services import BY_NAME
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 
 
 def test_the_location_of_a_tag_is_percent_encoded(demo: ComputeClient, server: dict[str, Any]) -> None:

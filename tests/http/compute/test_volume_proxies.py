@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
+from tests.support.compute_client import BASE, COMPUTE, ComputeClient
 from tests.support.waiting import wait_until
 
 VOLUMES = "/os-volumes"

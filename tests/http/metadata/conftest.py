@@ -15,9 +15,10 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
-from tests.http.compute.cloud import BASE, ComputeClient, boot, login
-from tests.scenario.running_cloud import start_cloud
 from tests.support.api_client import Response
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import BASE, ComputeClient, login
+from tests.support.resources import boot_bare
 
 SECRET = "between the proxy and us"
 USER_DATA = b"#!/bin/sh\necho \xff\n"
@@ -70,7 +71,7 @@ class MetadataCloud:
 
     def guest(self, **values: Any) -> Guest:
         """A new server's guest."""
-        return Guest(self.transport, boot(self.demo.at("2.42"), **values), self.demo.project)
+        return Guest(self.transport, boot_bare(self.demo.at("2.42"), **values), self.demo.project)
 
     def straight(self, guest: Guest, address: str, cache: float = 0) -> Guest:
         """Return the guest connected to a metadata service without a proxy, from the given IP address."""

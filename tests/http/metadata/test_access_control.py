@@ -13,8 +13,9 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
-from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.metadata.conftest import Guest, MetadataCloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import advance
 
 PATH = "/openstack/latest/meta_data.json"
@@ -73,7 +74,7 @@ def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: Metada
         assert other.server["status"] == "ACTIVE", other.server.get("fault")
         assert place.straight(guest, address).request(PATH).status == 404
     finally:
-        remove(place.demo, other.server["id"])
+        delete(place.demo, other.server["id"])
     assert place.straight(guest, address).request(PATH).status == 200
 
 
@@ -81,7 +82,7 @@ def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_
     guest: Guest, place: MetadataCloud
 ) -> None:
     network = place.alt.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    own = boot(place.alt.at("2.42"), networks=[{"uuid": network}])
+    own = boot_bare(place.alt.at("2.42"), networks=[{"uuid": network}])
     address = own["addresses"]["private"][0]["addr"]
     assert place.straight(guest, address).json(PATH)["uuid"] == own["id"]
     try:
@@ -89,7 +90,7 @@ def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_
         assert place.straight(guest, address).request(PATH).status == 404
         assert place.straight(guest, address).request("/latest/user-data").status == 404
     finally:
-        remove(place.alt, own["id"])
+        delete(place.alt, own["id"])
 
 
 def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: Guest, place: MetadataCloud) -> None:

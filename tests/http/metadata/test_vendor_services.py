@@ -19,9 +19,9 @@ from kilonova.metadata import config_drive, openstack
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
-from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, MetadataCloud
 from tests.http.metadata.fake_vendor_service import configured, serving
+from tests.support.compute_client import PASSWORD
 from tests.support.fake_port import serve_app
 from tests.support.waiting import wait_until
 

@@ -16,9 +16,10 @@ from kilonova.cmd.main import main
 from kilonova.compute import cloud_overview
 from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys, service_reads, session_cookie, static_files
-from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login, remove
-from tests.scenario.running_cloud import settings
 from tests.support.api_client import Response
+from tests.support.cloud import settings
+from tests.support.compute_client import BASE, PASSWORD, ComputeClient, login
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
@@ -236,11 +237,11 @@ def test_the_map_is_sent_only_after_a_change(admin: ComputeClient, monkeypatch: 
 
     wait_until(lambda: since(since({"version": ""}))["map"] is None)
     before = since({"version": ""})
-    server = boot(admin)["id"]
+    server = boot_bare(admin)["id"]
     after = since(before)
     (host,) = (row for row in after["map"]["hosts"] if row["servers"])
     assert (host["servers"], host["vcpus"][0]) == ([{"id": server, "name": "s", "status": "ACTIVE"}], 1)
-    remove(admin, server)
+    delete(admin, server)
     assert since(after)["map"]["zones"][0]["server_count"] == 0
 
 

@@ -14,12 +14,13 @@ from kilonova.cmd.support.client_files import to_environment
 from kilonova.cmd.support.credentials import read_entry
 from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
-from tests.http.compute.cloud import login
 from tests.scenario.lab_clouds import LAB, lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import command
-from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
 from tests.support.cloud_process import CloudProcess, call
 from tests.support.cloud_process import login as log_in
+from tests.support.compute_client import login
+from tests.support.resources import IMAGE, NETWORK, VOLUME, wait_for_status
 
 EXAMPLE = (Path(__file__).parents[3] / "examples/cloud.yaml").read_text()
 UBUNTU, EXTERNAL = "5d4c1e9a-7b52-4a0e-9f3c-2a6b8d1e0f24", "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"

@@ -21,20 +21,8 @@ from kilonova.core.errors import Forbidden
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active_faults
 from tests.scenario.lab_helpers import LAB, add_fault, clear_faults, command
-from tests.scenario.running_cloud import (
-    IMAGE,
-    NETWORK,
-    PLACEMENT,
-    VOLUME,
-    RunningCloud,
-    act,
-    boot,
-    create,
-    delete,
-    settings,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import RunningCloud, settings, start_cloud
+from tests.support.resources import IMAGE, NETWORK, PLACEMENT, VOLUME, act, boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 HOST = "OS-EXT-SRV-ATTR:host"

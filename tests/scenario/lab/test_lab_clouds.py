@@ -15,7 +15,6 @@ import pytest
 
 from kilonova.all_in_one import lab_clouds
 from kilonova.all_in_one.up_process import CloudRouter
-from tests.http.compute.cloud import login
 from tests.scenario.lab_clouds import (
     LAB,
     LabCloudClients,
@@ -26,7 +25,9 @@ from tests.scenario.lab_clouds import (
     save,
     wait_for_builds,
 )
-from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, image, root_disk, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import login
+from tests.support.resources import NETWORK, VOLUME, image, root_disk
 from tests.support.waiting import wait_until
 
 

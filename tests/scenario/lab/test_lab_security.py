@@ -19,10 +19,11 @@ import pytest
 
 from kilonova.core import json
 from kilonova.lab.snapshot_files import StateFiles
-from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.scenario.lab_clouds import lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import LAB, command
-from tests.scenario.running_cloud import IMAGE, RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.resources import IMAGE
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"

@@ -16,9 +16,10 @@ from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.transport import SocketTransport
 from kilonova.workflows.steps import late_heartbeats
-from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.ports import free_port
-from tests.scenario import running_cloud
+from tests.support import cloud as running_cloud
+from tests.support import resources
+from tests.support.compute_client import BASE, ComputeClient, login
 
 pytestmark = pytest.mark.integration
 _LONGEST = 30.0
@@ -67,9 +68,9 @@ def status(client: ComputeClient, server: str) -> str:
 def test_a_new_server_is_active_at_the_first_look_stopped_at_the_next_and_then_gone(
     here: running_cloud.RunningCloud,
 ) -> None:
-    server = running_cloud.create(here.demo)
+    server = resources.create(here.demo)
     assert status(here.demo, server) == "ACTIVE"
-    running_cloud.act(here.demo, server, "os-stop")
+    resources.act(here.demo, server, "os-stop")
     assert status(here.demo, server) == "SHUTOFF"
     here.demo.ok("DELETE", f"/servers/{server}", status=204)
     assert here.demo.status("GET", f"/servers/{server}") == 404
@@ -81,13 +82,13 @@ def test_a_server_without_a_host_is_in_error_at_the_first_look(here: running_clo
     monkeypatch.setattr(TaskWaits, "admit", lambda *arguments: asked.set() or admit(*arguments))
     monkeypatch.setattr(late_heartbeats, "wait_for_hosts", lambda *_: asked.wait(_LONGEST) and None)
     giant = here.admin.ok("POST", "/flavors", {"flavor": {"name": "giant", "ram": 64, "vcpus": 1, "disk": 10**5}})
-    server = running_cloud.create(here.demo, flavorRef=giant["flavor"]["id"])
+    server = resources.create(here.demo, flavorRef=giant["flavor"]["id"])
     assert status(here.demo, server) == "ERROR"
     assert waited(here, server)
 
 
 def test_a_volume_is_in_use_at_the_first_look_after_it_was_attached(here: running_cloud.RunningCloud) -> None:
-    server, volume = running_cloud.create(here.demo), running_cloud.volume(here.demo)
+    server, volume = resources.create(here.demo), resources.volume(here.demo)
     assert status(here.demo, server) == "ACTIVE"
     path = f"/servers/{server}/os-volume_attachments"
     here.demo.ok("POST", path, {"volumeAttachment": {"volumeId": volume}})
@@ -98,4 +99,4 @@ def test_a_volume_is_in_use_at_the_first_look_after_it_was_attached(here: runnin
 
 
 def _volume_status(client: ComputeClient, volume: str) -> str:
-    return str(client.get(f"/volumes/{volume}", service=running_cloud.VOLUME)["volume"]["status"])
+    return str(client.get(f"/volumes/{volume}", service=resources.VOLUME)["volume"]["status"])

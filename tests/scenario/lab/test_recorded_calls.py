@@ -13,9 +13,10 @@ from kilonova.cmd.main import main
 from kilonova.core import json
 from kilonova.http.request_log import MAX_ENTRIES
 from kilonova.lab.calls import recorder
-from tests.http.compute.cloud import ComputeClient, login
 from tests.scenario.lab_helpers import LAB, add_fault, command
-from tests.scenario.running_cloud import NETWORK, RunningCloud, act, boot, delete, image, start_cloud, wait_for_status
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import NETWORK, act, boot, delete, image, wait_for_status
 
 SECRET = "c2VjcmV0IQ=="
 IDENTITY = "/identity/v3"

@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from kilonova.all_in_one import database_templates
-from tests.http.compute.cloud import login
 from tests.scenario.lab_clouds import LAB, lab_cloud, request_server, reset, restore, save, wait_for_builds
-from tests.scenario.running_cloud import IMAGE, NO_LEFTOVERS, VOLUME, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import login
+from tests.support.resources import IMAGE, VOLUME
 
 
 @pytest.fixture(scope="module")

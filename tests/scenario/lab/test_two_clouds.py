@@ -13,8 +13,9 @@ from kilonova.all_in_one.up_process import all_in_one
 from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import clock, ids
 from kilonova.http.transport import WsgiTransport
-from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login
 from tests.support.clock import AdjustableClock
+from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.resources import boot_bare
 
 pytestmark = pytest.mark.integration
 
@@ -63,7 +64,7 @@ def test_two_clouds_in_one_process_have_their_own_time_and_their_own_servers(
     servers = []
     for demo, time in clouds:
         with clock.use(time):
-            servers.append(boot(demo))
+            servers.append(boot_bare(demo))
     assert [server["status"] for server in servers] == ["ACTIVE", "ACTIVE"]
     today, later = (datetime.fromisoformat(str(server["OS-SRV-USG:launched_at"])) for server in servers)
     assert timedelta(days=2.9) < later - today < timedelta(days=3.1)

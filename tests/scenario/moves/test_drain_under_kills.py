@@ -11,7 +11,7 @@ import pytest
 
 from tests.chaos.all_in_one import one_process
 from tests.deploy.users_and_invariants import DeploymentUsers, find_inconsistencies
-from tests.scenario.running_cloud import act, create, wait_for_status
+from tests.support.resources import act, create, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from tests.databases import CloudDatabases
 from tests.scenario.move_helpers import act_and_wait, boot_with_volume, force_down, host_of, last_migration, refusal
-from tests.scenario.running_cloud import boot, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
+from tests.support.resources import boot, wait_for_status
 
 
 def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(

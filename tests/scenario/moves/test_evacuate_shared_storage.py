@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
 from tests.scenario.move_helpers import boot_with_volume, force_down, host_of, last_migration
-from tests.scenario.running_cloud import start_cloud, wait_for_status
 from tests.support.api_client import send
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import BASE, COMPUTE, ComputeClient
+from tests.support.resources import wait_for_status
 
 
 def evacuate(admin: ComputeClient, server: str, shared: bool | str, status: str) -> dict[str, Any]:

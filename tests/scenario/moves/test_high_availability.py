@@ -9,8 +9,9 @@ from kilonova.compute.ha import recoveries
 from kilonova.lab.faults import fencing
 from tests.scenario import scheduler_commands, sent_notifications
 from tests.scenario.lab_helpers import add_fault, clear_faults
-from tests.scenario.running_cloud import act, boot, create, start_cloud, volume, wait_for_status
 from tests.scenario.scheduler_commands import SERVICE
+from tests.support.cloud import start_cloud
+from tests.support.resources import act, boot, create, volume, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"

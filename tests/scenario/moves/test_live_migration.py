@@ -10,10 +10,11 @@ from typing import Any
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
 from tests.scenario import pinned_servers, scheduler_commands, sent_notifications
-from tests.scenario.running_cloud import NO_LEFTOVERS, RunningCloud, act, boot, delete, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import Command
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"

@@ -11,7 +11,7 @@ import pytest
 from tests.chaos.all_in_one import one_process
 from tests.deploy.users_and_invariants import OFFLOADED, DeploymentUsers, wait_until_consistent
 from tests.scenario.move_helpers import HOST
-from tests.scenario.running_cloud import create
+from tests.support.resources import create
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

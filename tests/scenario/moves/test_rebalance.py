@@ -9,10 +9,11 @@ from collections.abc import Iterator
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import BASE
 from tests.scenario import scheduler_commands, sent_notifications
-from tests.scenario.running_cloud import RunningCloud, act, boot, delete, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import SERVICE, Command
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import BASE
+from tests.support.resources import act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, HOST, HA = "sim-0001", "OS-EXT-SRV-ATTR:host", "kilonova:ha"

@@ -20,7 +20,8 @@ from tests.scenario.move_helpers import (
     refusal,
 )
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
-from tests.scenario.running_cloud import NO_LEFTOVERS, RunningCloud, boot, delete, image, start_cloud, wait_for_status
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.resources import boot, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
 TINY, SMALL, XLARGE = ({"flavorRef": number} for number in "125")

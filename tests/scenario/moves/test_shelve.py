@@ -10,16 +10,8 @@ import pytest
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.databases import CloudDatabases
 from tests.scenario.move_helpers import act_and_wait, boot_with_volume, host_of, last_events, refusal
-from tests.scenario.running_cloud import (
-    IMAGE,
-    NO_LEFTOVERS,
-    RunningCloud,
-    boot,
-    delete,
-    start_cloud,
-    volume,
-    wait_for_volume_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.resources import IMAGE, boot, delete, volume, wait_for_volume_status
 from tests.support.waiting import wait_until
 
 OFFLOADED = "SHELVED_OFFLOADED"

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.background_load import generate_load
-from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME
 from tests.support.cloud_process import NETWORKS, up
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import IMAGE, NETWORK, VOLUME
 from tests.support.waiting import wait_until
 from tests.upgrade.released_state import unpack
 

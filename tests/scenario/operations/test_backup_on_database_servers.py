@@ -20,7 +20,8 @@ from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
 from tests.databases import CLOUD, CloudDatabases
 from tests.deploy.temporary_databases import SERVERS, databases
 from tests.scenario.background_load import generate_load
-from tests.scenario.running_cloud import NETWORK, RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import NETWORK
 from tests.support.waiting import wait_until
 
 PAGE = Path(__file__).parents[3] / "docs/admin/backup.md"

@@ -14,17 +14,9 @@ from kilonova.conf import cloud_file
 from kilonova.operate.doctor import all_checks, boot_test_actions, boot_test_hosts, boot_test_resources
 from tests.scenario.lab_helpers import LAB, add_fault, clear_faults
 from tests.scenario.move_helpers import force_down, service_of
-from tests.scenario.running_cloud import (
-    NETWORK,
-    NO_LEFTOVERS,
-    SECRETS,
-    VOLUME,
-    delete,
-    start_cloud,
-    volume,
-    volume_gone,
-)
+from tests.support.cloud import NO_LEFTOVERS, SECRETS, start_cloud
 from tests.support.doctor import assert_named, doctor, faults
+from tests.support.resources import NETWORK, VOLUME, delete, volume, volume_gone
 from tests.support.waiting import wait_until
 
 STEPS = ("boot", "attach", "live migration", "cold migration", "detach", "delete")

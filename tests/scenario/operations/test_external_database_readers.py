@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.scenario.running_cloud import boot, delete, start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.resources import boot, delete
 
 _LOOK = (
     "import sqlite3, sys\n"

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.scenario.running_cloud import act, boot, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
+from tests.support.resources import act, boot, wait_for_status
 
 
 def test_a_start_runs_the_actions_that_no_conductor_had_begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.scenario.pinned_servers import flavor
-from tests.scenario.running_cloud import RunningCloud, boot, create, delete, start_cloud, wait_for_status
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 PROVIDERS = """

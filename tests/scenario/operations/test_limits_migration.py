@@ -4,7 +4,7 @@ import pytest
 
 from kilonova.clients.rest import RestClient
 from kilonova.cmd import nova_manage
-from tests.scenario.running_cloud import SECRETS, start_cloud
+from tests.support.cloud import SECRETS, start_cloud
 
 IDENTITY = "/identity/v3"
 

@@ -14,7 +14,8 @@ import pytest
 from kilonova.cmd import nova_manage
 from kilonova.cmd.main import main
 from kilonova.core import ids
-from tests.scenario.running_cloud import PLACEMENT, RunningCloud, boot, delete, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import PLACEMENT, boot, delete
 
 QUICK = ("--age", "0", "--pause", "0.05")
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.http import policy
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
 from tests.support.waiting import wait_until
 
 

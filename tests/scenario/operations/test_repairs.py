@@ -9,16 +9,9 @@ import pytest
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
-from tests.http.compute.cloud import BASE
-from tests.scenario.running_cloud import (
-    VOLUME,
-    boot,
-    image,
-    start_cloud,
-    volume,
-    wait_for_status,
-    wait_for_volume_status,
-)
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import BASE
+from tests.support.resources import VOLUME, boot, image, volume, wait_for_status, wait_for_volume_status
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"

@@ -8,16 +8,15 @@ from typing import Any
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import (
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import (
     NETWORK,
     PLACEMENT,
     VOLUME,
-    RunningCloud,
     act,
     boot,
     delete,
-    start_cloud,
     volume,
     wait_for_status,
     wait_for_volume_status,

@@ -7,16 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import (
-    NETWORK,
-    NO_LEFTOVERS,
-    boot,
-    create,
-    delete,
-    server_gone,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, start_cloud
+from tests.support.resources import NETWORK, boot, create, delete, server_gone, wait_for_status
 
 VERSION = "2.96"
 

@@ -8,16 +8,8 @@ import pytest
 from kilonova.sql.sqlite_backup import copy_together
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.engine import step_runner
-from tests.scenario.running_cloud import (
-    NO_LEFTOVERS,
-    act,
-    boot,
-    create,
-    delete,
-    server_gone,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, start_cloud
+from tests.support.resources import act, boot, create, delete, server_gone, wait_for_status
 from tests.support.waiting import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.integration

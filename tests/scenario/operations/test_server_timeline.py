@@ -16,8 +16,9 @@ from kilonova.core.errors import Unavailable
 from kilonova.db.queries.workflows import journal_history
 from kilonova.workflows.steps import ports
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
-from tests.scenario.running_cloud import RunningCloud, act, boot, create, delete, flavor, start_cloud, wait_for_status
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import BASE, COMPUTE, ComputeClient
+from tests.support.resources import act, boot, create, delete, flavor, wait_for_status
 from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"

@@ -12,9 +12,10 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import deployment_status, state_dir
 from kilonova.core import ids
 from kilonova.db.cell_schema import compute_nodes, services
-from tests.http.compute.cloud import BASE
-from tests.scenario.running_cloud import PLACEMENT, act, boot, delete, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import SERVICE, command
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import BASE
+from tests.support.resources import PLACEMENT, act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
 from tests.unit.core.metric_values import read_samples
 

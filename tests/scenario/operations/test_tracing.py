@@ -7,8 +7,9 @@ import pytest
 
 from kilonova.conf.load import load
 from kilonova.core import context, ids, tracing
-from tests.scenario.running_cloud import image, network, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
 from tests.support.otlp_receiver import receive_traces
+from tests.support.resources import image, network, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration

@@ -8,17 +8,9 @@ from pathlib import Path
 import pytest
 
 from kilonova.core import ids
-from tests.scenario.running_cloud import (
-    NO_LEFTOVERS,
-    PLACEMENT,
-    RunningCloud,
-    create,
-    delete,
-    image,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.fake_port import serve_app
+from tests.support.resources import PLACEMENT, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 from tests.workflows.fake_cyborg import Cyborg
 

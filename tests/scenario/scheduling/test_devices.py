@@ -9,18 +9,9 @@ import pytest
 from kilonova.bus.guest import GuestSpec
 from tests.scenario.move_helpers import HOST, act_and_wait, refusal
 from tests.scenario.pinned_servers import flavor
-from tests.scenario.running_cloud import (
-    IMAGE,
-    NETWORK,
-    NO_LEFTOVERS,
-    boot,
-    create,
-    delete,
-    image,
-    start_cloud,
-    wait_for_status,
-)
 from tests.scenario.scheduler_commands import wait_for_decision
+from tests.support.cloud import NO_LEFTOVERS, start_cloud
+from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"

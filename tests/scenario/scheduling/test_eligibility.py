@@ -11,7 +11,8 @@ import pytest
 
 from kilonova.scheduler.dry_run import eligibility
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import RunningCloud, boot, delete, start_cloud
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import boot, delete
 from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"

@@ -13,18 +13,10 @@ import sqlalchemy as sa
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.support import api_clients
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import BASE
-from tests.scenario.running_cloud import (
-    NO_LEFTOVERS,
-    RunningCloud,
-    boot,
-    create,
-    delete,
-    flavor,
-    start_cloud,
-    wait_for_status,
-)
 from tests.scenario.scheduler_commands import SERVICE, Command, command, wait_for_decision
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import BASE
+from tests.support.resources import boot, create, delete, flavor, wait_for_status
 
 __all__ = ["command"]  # fixtures
 

@@ -11,9 +11,10 @@ import pytest
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.simulated.faults import FaultPlan
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import RunningCloud, delete, image, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import wait_for_decision
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import delete, image, wait_for_status
 from tests.support.waiting import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.locking

@@ -8,8 +8,9 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import RunningCloud, act, boot, start_cloud
 from tests.scenario.scheduler_commands import Command, command, wait_for_decision
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import act, boot
 from tests.support.waiting import wait_until
 
 __all__ = ["command"]  # fixtures

@@ -12,13 +12,8 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.databases import CloudDatabases
-from tests.scenario.running_cloud import (
-    PLACEMENT,
-    RunningCloud,
-    create,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.resources import PLACEMENT, create, wait_for_status
 
 CONFIG = """
 [DEFAULT]

@@ -12,18 +12,10 @@ import pytest
 
 from kilonova.agent.persistent_state import AgentState
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
-from tests.scenario.running_cloud import (
-    NO_LEFTOVERS,
-    RunningCloud,
-    boot,
-    create,
-    delete,
-    image,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"

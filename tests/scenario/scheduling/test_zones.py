@@ -9,17 +9,9 @@ from typing import Any
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import (
-    NO_LEFTOVERS,
-    RunningCloud,
-    boot,
-    create,
-    delete,
-    image,
-    start_cloud,
-    wait_for_status,
-)
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"

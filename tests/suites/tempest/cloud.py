@@ -11,10 +11,11 @@ from kilonova.api.compute.versions import VERSIONS
 from kilonova.conf.load import load
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.versions import format_version
-from tests.http.compute.cloud import PASSWORD, ComputeClient
 from tests.http.compute.qos_policies import create_bandwidth_policy
 from tests.ports import free_port
-from tests.scenario.running_cloud import NETWORK, RunningCloud, create_http_server, image, network, start_cloud
+from tests.support.cloud import RunningCloud, create_http_server, start_cloud
+from tests.support.compute_client import PASSWORD, ComputeClient
+from tests.support.resources import NETWORK, image, network
 
 HOSTS: Final = 4
 _TEMPLATE = Path(__file__).with_name("tempest.conf")

@@ -14,7 +14,7 @@ from kilonova.conf.load import ConfigError, load
 from kilonova.http.noauth import NoAuthAddressInvalid
 from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.wiring.placement import create_placement_service
-from tests.scenario.running_cloud import settings
+from tests.support.cloud import settings
 
 
 def test_a_database_that_is_named_is_there_and_the_others_are_files(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
-from tests.scenario.running_cloud import settings
+from tests.support.cloud import settings
 from tests.unit.core.metric_values import read_samples
 
 SERVICES = {

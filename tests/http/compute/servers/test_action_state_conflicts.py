@@ -15,7 +15,8 @@ from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 from tests.contract.action_table import ACTIONS, VM_STATES
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 BODIES: Final[dict[str, tuple[str, Any]]] = {
     "reboot-soft": ("reboot", {"type": "SOFT"}),
@@ -36,9 +37,9 @@ BODIES: Final[dict[str, tuple[str, Any]]] = {
 
 @pytest.fixture(scope="module")
 def uuid(demo: ComputeClient) -> Iterator[str]:
-    made = str(boot(demo)["id"])
+    made = str(boot_bare(demo)["id"])
     yield made
-    remove(demo, made)
+    delete(demo, made)
 
 
 @pytest.mark.parametrize("name", [name for name in BODIES if name in ROWS])

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
-from tests.scenario.running_cloud import IMAGE, VOLUME, image, volume, volume_gone, wait_for_volume_status
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import IMAGE, VOLUME, boot_bare, delete, image, volume, volume_gone, wait_for_volume_status
 
 GIB, MIB = 1024**3, 1024**2
 
@@ -70,12 +70,12 @@ def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_
     listed = own_image(demo) | {"uuid": made}
     to_volume = listed | {"destination_type": "volume", "volume_size": 1}
     for given, devices in ((made, []), (made, [listed]), ("", [to_volume])):
-        server = boot(demo, imageRef=given, block_device_mapping_v2=devices)
+        server = boot_bare(demo, imageRef=given, block_device_mapping_v2=devices)
         (disk,) = server["os-extended-volumes:volumes_attached"]
         shown = wait_for_volume_status(demo, disk["id"], "in-use")
         assert (shown["snapshot_id"], shown["attachments"][0]["device"]) == (snapshot, "/dev/vda")
         assert server["image"] == "" if not given else server["image"]["id"] == made
-        remove(demo, server["id"])
+        delete(demo, server["id"])
         volume_gone(demo, disk["id"])
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
@@ -92,47 +92,47 @@ def test_a_snapshot_has_the_needs_of_the_image_that_its_volume_was_made_from(
 
 
 def test_guests_have_the_ephemeral_disk_and_the_swap_of_their_flavor(demo: ComputeClient, roomy: str) -> None:
-    server = boot(demo, flavorRef=roomy)["id"]
+    server = boot_bare(demo, flavorRef=roomy)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 5 * GIB, "vdc": 64 * MIB}
-    remove(demo, server)
+    delete(demo, server)
 
 
 def test_the_request_divides_the_ephemeral_disk_and_makes_the_swap_smaller(demo: ComputeClient, roomy: str) -> None:
     blank = {"source_type": "blank", "destination_type": "local", "boot_index": -1}
     wanted = [own_image(demo), blank | {"volume_size": 4}, blank | {"volume_size": 32, "guest_format": "swap"}]
-    server = boot(demo, flavorRef=roomy, block_device_mapping_v2=wanted)["id"]
+    server = boot_bare(demo, flavorRef=roomy, block_device_mapping_v2=wanted)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 4 * GIB, "vdc": 32 * MIB}
-    remove(demo, server)
+    delete(demo, server)
 
 
 def test_an_image_names_the_devices_of_ephemeral_disk_and_swap(demo: ComputeClient, roomy: str) -> None:
     mappings = [{"virtual": "ami", "device": "vda"}, {"virtual": "swap", "device": "vdb"}]
     mappings += [{"virtual": "ephemeral0", "device": "/dev/vdd"}]
     made = image_with(demo, mappings=json.dumps(mappings))
-    server = boot(demo, flavorRef=roomy, imageRef=made)["id"]
+    server = boot_bare(demo, flavorRef=roomy, imageRef=made)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 64 * MIB, "vdd": 5 * GIB}
-    remove(demo, server)
-    small = boot(demo, imageRef=made)["id"]
+    delete(demo, server)
+    small = boot_bare(demo, imageRef=made)["id"]
     assert set(disks(demo, small)) == {"vda"}
-    remove(demo, small)
+    delete(demo, small)
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
 
 def test_the_older_syntax_names_ephemeral_disk_and_swap_too(demo: ComputeClient, roomy: str) -> None:
     wanted = [{"virtual_name": "ephemeral0", "device_name": "vdc"}, {"virtual_name": "swap", "device_name": "vdb"}]
-    server = boot(demo, flavorRef=roomy, block_device_mapping=wanted)["id"]
+    server = boot_bare(demo, flavorRef=roomy, block_device_mapping=wanted)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 64 * MIB, "vdc": 5 * GIB}
-    remove(demo, server)
+    delete(demo, server)
 
 
 def test_a_server_with_an_image_may_have_an_empty_volume_as_its_first_disk(demo: ComputeClient) -> None:
     disk = volume(demo)
     first = {"uuid": disk, "source_type": "volume", "destination_type": "volume", "boot_index": 0}
-    server = boot(demo, block_device_mapping_v2=[first])
+    server = boot_bare(demo, block_device_mapping_v2=[first])
     assert [row["id"] for row in server["os-extended-volumes:volumes_attached"]] == [disk]
     refusal = demo.refused(400, "DELETE", f"/servers/{server['id']}/os-volume_attachments/{disk}")
     assert "root device" in refusal
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     wait_for_volume_status(demo, disk, "available")
     demo.ok("DELETE", f"/volumes/{disk}", service=VOLUME, status=202)
 
@@ -161,9 +161,9 @@ def test_disks_that_cannot_be_had_are_refused(
 
 def test_a_mapping_may_repeat_its_uuid_and_have_an_empty_connection_info(demo: ComputeClient) -> None:
     root = own_image(demo)
-    server = boot(demo, block_device_mapping_v2=[root | {"image_id": root["uuid"], "connection_info": "{}"}])
+    server = boot_bare(demo, block_device_mapping_v2=[root | {"image_id": root["uuid"], "connection_info": "{}"}])
     assert set(disks(demo, server["id"])) == {"vda"}
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 @pytest.mark.parametrize(

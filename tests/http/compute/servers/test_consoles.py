@@ -12,9 +12,10 @@ from kilonova.bus.consoles import ConsoleAddress
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
 from tests.http.compute.consoles import open_console, token_of
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 
@@ -77,7 +78,7 @@ def test_spice_consoles_open_where_the_driver_has_them(tmp_path: Path, monkeypat
     address = ConsoleAddress("127.0.0.1", 5900, tls_port=5901)
     monkeypatch.setattr(SimulatedDriver, "console_address", lambda *_: address)
     with start_cloud(tmp_path / "state", hosts=1, config="[spice]\nenabled = true\n") as here:
-        server = boot(here.demo)
+        server = boot_bare(here.demo)
         path = f"/servers/{server['id']}"
         old = here.demo.ok("POST", f"{path}/action", {"os-getSPICEConsole": {"type": "spice-html5"}})["console"]
         assert here.admin.at("2.31").get(f"/os-console-auth-tokens/{token_of(old['url'])}")["console"]["port"] == 5900
@@ -113,9 +114,9 @@ def test_a_server_that_leaves_its_host_opens_no_console(
 
 
 def test_a_token_ends_with_its_server(demo: ComputeClient, admin: ComputeClient) -> None:
-    server = boot(demo)
+    server = boot_bare(demo)
     token = token_of(open_console(demo, server, "serial", "serial"))
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     assert admin.at("latest").refused(404, "GET", f"/os-console-auth-tokens/{token}") == "Token not found"
 
 

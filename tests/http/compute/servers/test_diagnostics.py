@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 ZEROS = ("octets", "errors", "drop", "packets", "rate")
@@ -12,7 +13,7 @@ ZEROS = ("octets", "errors", "drop", "packets", "rate")
 
 def test_a_running_guest_is_described_in_the_form_of_each_version(admin: ComputeClient, demo: ComputeClient) -> None:
     network = demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    server = boot(demo, networks=[{"uuid": network}], config_drive=True)
+    server = boot_bare(demo, networks=[{"uuid": network}], config_drive=True)
     path, flavor = f"/servers/{server['id']}/diagnostics", demo.get("/flavors/42")["flavor"]
     mac = server["addresses"]["private"][0]["OS-EXT-IPS-MAC:mac_addr"]
     found = admin.at("2.48").get(path)
@@ -39,7 +40,7 @@ def test_a_running_guest_is_described_in_the_form_of_each_version(admin: Compute
     assert set(map(type, older.values())) == {int}
     assert admin.at("2.101").status("GET", path + "?colour=red") == 200
     assert admin.at("2.102").status("GET", path + "?colour=red") == 400
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_a_guest_that_is_off_has_no_counters(admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]) -> None:

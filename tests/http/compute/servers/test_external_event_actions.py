@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 
@@ -54,7 +55,7 @@ def test_the_status_in_the_response_says_whether_an_event_was_accepted(
     admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]
 ) -> None:
     admin.ok("POST", "/flavors", {"flavor": {"name": "huge", "id": "huge", "ram": 64, "vcpus": 1, "disk": 900_000}})
-    without_host = boot(demo, flavorRef="huge")["id"]
+    without_host = boot_bare(demo, flavorRef="huge")["id"]
     plugged = {"name": "network-vif-plugged", "server_uuid": server["id"]}
     expected = [
         (plugged, "completed", 200),
@@ -67,5 +68,5 @@ def test_the_status_in_the_response_says_whether_an_event_was_accepted(
     body = {"events": [event for event, _, _ in expected]}
     results = admin.at("2.76").ok("POST", "/os-server-external-events", body, status=207)["events"]
     assert results == [event | {"status": status, "code": code} for event, status, code in expected]
-    remove(demo, without_host)
+    delete(demo, without_host)
     admin.ok("DELETE", "/flavors/huge")

@@ -14,7 +14,8 @@ from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import HostUnknown, ShareFailed
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 
 def texts(client: ComputeClient, server: dict[str, Any]) -> str:
@@ -33,12 +34,12 @@ def test_of_an_unexpected_exception_members_read_only_the_class(
         raise KeyError("/etc/private")
 
     monkeypatch.setattr(SimulatedDriver, "start", start)
-    server = boot(demo)
+    server = boot_bare(demo)
     assert server["fault"].keys() == {"code", "created", "message"}
     assert server["fault"]["message"].endswith("KeyError")
     assert "private" not in texts(demo, server)
     assert all(words in texts(admin, server) for words in ("/etc/private", "Traceback"))
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_a_refusal_is_stored_without_a_traceback_and_one_of_an_earlier_release_is_hidden(
@@ -49,14 +50,14 @@ def test_a_refusal_is_stored_without_a_traceback_and_one_of_an_earlier_release_i
 
     monkeypatch.setattr(HttpNetwork, "create_port", create_port)
     network = demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    server = boot(demo, networks=[{"uuid": network}])
+    server = boot_bare(demo, networks=[{"uuid": network}])
     assert server["fault"]["code"] == 400
     assert "Traceback" not in texts(admin, server)
     with cell.write() as connection:
         servers.add_fault(connection, server["id"], 409, "It is in use.", "Traceback (most recent call last)", None)
     assert "It is in use." in texts(demo, server)
     assert "Traceback" not in texts(demo, server)
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 @pytest.mark.parametrize(

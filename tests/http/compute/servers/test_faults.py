@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.scenario.running_cloud import create, start_cloud, wait_for_status
+from tests.support.cloud import start_cloud
+from tests.support.resources import create, wait_for_status
 
 HOST = "sim-0001"
 

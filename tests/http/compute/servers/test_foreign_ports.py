@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 NETWORK = "/networking"
 
@@ -15,10 +16,10 @@ NETWORK = "/networking"
 @pytest.fixture
 def victim(demo: ComputeClient) -> Iterator[dict[str, Any]]:
     """A server on the shared network, whose id another project has come to know."""
-    made = boot(demo.at("2.42"), networks=[{"uuid": shared(demo)}])
+    made = boot_bare(demo.at("2.42"), networks=[{"uuid": shared(demo)}])
     yield made
     if demo.status("GET", f"/servers/{made['id']}") == 200:
-        remove(demo, made["id"])
+        delete(demo, made["id"])
 
 
 @pytest.fixture
@@ -50,7 +51,7 @@ def test_security_groups_of_a_foreign_port_do_not_show(
 def test_a_foreign_port_outlives_the_server_that_it_names(
     alt: ComputeClient, demo: ComputeClient, victim: dict[str, Any], foreign: dict[str, Any]
 ) -> None:
-    remove(demo, victim["id"])
+    delete(demo, victim["id"])
     left = alt.get(f"/v2.0/ports/{foreign['id']}", service=NETWORK)["port"]
     assert left["device_id"] == victim["id"]
 
@@ -58,9 +59,9 @@ def test_a_foreign_port_outlives_the_server_that_it_names(
 def test_a_port_that_was_made_for_a_server_goes_with_it_whatever_device_it_names_by_now(
     demo: ComputeClient, alt: ComputeClient, victim: dict[str, Any]
 ) -> None:
-    own = boot(alt.at("2.42"), networks=[{"uuid": shared(alt)}])["id"]
+    own = boot_bare(alt.at("2.42"), networks=[{"uuid": shared(alt)}])["id"]
     (port,) = alt.get(f"/v2.0/ports?device_id={own}", service=NETWORK)["ports"]
     alt.ok("PUT", f"/v2.0/ports/{port['id']}", {"port": {"device_id": victim["id"]}}, service=NETWORK)
-    remove(alt, own)
+    delete(alt, own)
     assert alt.status("GET", f"/v2.0/ports/{port['id']}", service=NETWORK) == 404
     assert demo.get(f"/servers/{victim['id']}")["server"]["addresses"]["private"]

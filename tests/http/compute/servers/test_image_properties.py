@@ -11,9 +11,8 @@ from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.core.server import STRICT_HARDWARE
 from kilonova.db.queries import build_requests, servers
 from kilonova.sql.engine import Database
-from tests.http.compute.actions import IMAGE, act, wait_for_status
-from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
-from tests.scenario.running_cloud import VOLUME, image, volume
+from tests.support.compute_client import BASE, ComputeClient
+from tests.support.resources import IMAGE, VOLUME, act, boot_bare, delete, image, volume, wait_for_status
 
 WORDS = "hw_disk_bus is 'virtio-scsi'; it must be one of virtio, scsi"
 
@@ -48,9 +47,9 @@ def test_create_refuses_an_invalid_root_image_but_not_one_for_a_data_volume(demo
     device = {"source_type": "image", "destination_type": "volume", "uuid": invalid, "volume_size": 1}
     assert WORDS in refuse_create(demo, block_device_mapping_v2=[device | {"boot_index": 0}])
     root = {"source_type": "image", "destination_type": "local", "uuid": image(demo), "boot_index": 0}
-    made = boot(demo, imageRef=image(demo), block_device_mapping_v2=[root, device])
+    made = boot_bare(demo, imageRef=image(demo), block_device_mapping_v2=[root, device])
     assert made["status"] == "ACTIVE"
-    remove(demo, made["id"])
+    delete(demo, made["id"])
 
 
 @pytest.mark.parametrize(("name", "value"), [("os_type", "plan9"), ("min_ram", "1G"), ("min_disk", "9" * 30)])
@@ -62,10 +61,10 @@ def test_create_refuses_invalid_image_metadata_of_a_root_volume(demo: ComputeCli
 
 
 def test_rebuild_and_rescue_refuse_an_invalid_image(demo: ComputeClient, invalid: str) -> None:
-    server = boot(demo, imageRef=image(demo))
+    server = boot_bare(demo, imageRef=image(demo))
     for body in ({"rebuild": {"imageRef": invalid}}, {"rescue": {"rescue_image_ref": invalid}}):
         assert WORDS in demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 @pytest.mark.parametrize("name", ["block_device_mapping", "mappings"])
@@ -102,17 +101,17 @@ def test_create_refuses_a_flavor_that_does_not_suit_the_image(
 
 
 def test_resize_refuses_a_flavor_that_does_not_suit_the_image(demo: ComputeClient, admin: ComputeClient) -> None:
-    server = boot(demo, imageRef=upload(demo, hw_cpu_sockets="2"))
+    server = boot_bare(demo, imageRef=upload(demo, hw_cpu_sockets="2"))
     body = {"resize": {"flavorRef": create_flavor(admin, {"hw:cpu_max_sockets": "1"})}}
     assert "above the limit of 1 sockets" in demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_a_stored_server_with_invalid_properties_takes_every_action(
     demo: ComputeClient, admin: ComputeClient, cell: Database, state_dir: Path
 ) -> None:
     own = upload(demo)
-    server = boot(demo, imageRef=own)
+    server = boot_bare(demo, imageRef=own)
     stored = {"hw_disk_bus": "virtio-scsi", "hw_serial_port_count": "many", "hw_cpu_sockets": "abc", "os_type": "plan9"}
     changes = [{"op": "add", "path": f"/{name}", "value": value} for name, value in stored.items()]
     demo.ok(
@@ -138,4 +137,4 @@ def test_a_stored_server_with_invalid_properties_takes_every_action(
     ):
         act(demo, server, name, body)
         wait_for_status(demo, server, status)
-    remove(demo, server["id"])
+    delete(demo, server["id"])

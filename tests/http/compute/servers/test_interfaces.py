@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.compute.interfaces import attach, detach, listed
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 NET = "/networking/v2.0"
@@ -146,7 +147,7 @@ def test_the_port_quota_counts(demo: ComputeClient, admin: ComputeClient, server
 
 
 def test_without_a_network_the_only_one_of_the_project_is_meant(demo: ComputeClient, private: str) -> None:
-    server = boot(demo)
+    server = boot_bare(demo)
     path = f"/servers/{server['id']}/os-interface"
     assert demo.ok("POST", path, {})["interfaceAttachment"]["net_id"] == private
-    remove(demo, server["id"])
+    delete(demo, server["id"])

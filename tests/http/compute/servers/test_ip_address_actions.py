@@ -9,7 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from kilonova.conductor.reconcilers import network_cache
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 NET = "/networking/v2.0"
 
@@ -29,10 +30,10 @@ def network(demo: ComputeClient) -> str:
 @pytest.fixture(scope="module")
 def servers(demo: ComputeClient, network: str) -> Iterator[list[str]]:
     """Two servers on the network `private`."""
-    made = [boot(demo, networks=[{"uuid": network}])["id"] for _ in range(2)]
+    made = [boot_bare(demo, networks=[{"uuid": network}])["id"] for _ in range(2)]
     yield made
     for server in made:
-        remove(demo, server)
+        delete(demo, server)
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from kilonova.http.transport import WsgiTransport
-from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
 from tests.http.compute.interfaces import attach
-from tests.scenario.running_cloud import IMAGE, NETWORK
+from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.resources import IMAGE, NETWORK, boot_bare, delete
 
 IDENTITY = "/identity/v3"
 
@@ -26,7 +26,7 @@ def member(admin: ComputeClient, transport: WsgiTransport) -> Iterator[ComputeCl
     client = login(transport, "bare", "bare")
     yield client
     for server in client.get("/servers")["servers"]:
-        remove(client, server["id"])
+        delete(client, server["id"])
     for kind in "ports", "networks":
         for row in admin.get(f"/{kind}?project_id={project}", service=NETWORK)[kind]:
             admin.ok("DELETE", f"/{kind}/{row['id']}", service=NETWORK)
@@ -61,7 +61,7 @@ def build_server_body(client: ComputeClient, **values: Any) -> dict[str, Any]:
 
 @pytest.mark.usefixtures("nothing_shared")
 def test_a_server_needs_a_network_to_get_an_interface(member: ComputeClient) -> None:
-    server = boot(member)
+    server = boot_bare(member)
     assert f"none are available for project {member.project}" in attach(member, server, 400)
 
 
@@ -70,13 +70,13 @@ def test_a_shared_external_network_is_the_default_of_a_project_without_another(
     member: ComputeClient, admin: ComputeClient
 ) -> None:
     provider = network(admin, name="provider", shared=True, **{"router:external": True})
-    servers = [boot(member, networks="auto"), boot(member)]
+    servers = [boot_bare(member, networks="auto"), boot_bare(member)]
     assert list(servers[0]["addresses"]) == ["provider"]
     assert attach(member, servers[1])["net_id"] == provider
     network(member)
-    assert list(boot(member, networks="auto")["addresses"]) == ["n"]
+    assert list(boot_bare(member, networks="auto")["addresses"]) == ["n"]
     for server in servers:
-        remove(member, server["id"])
+        delete(member, server["id"])
     admin.ok("DELETE", f"/networks/{provider}", service=NETWORK)
 
 
@@ -88,7 +88,7 @@ def test_a_server_gets_a_security_group_once_it_is_shared_with_its_project(
     assert "not found for project" in member.refused(400, "POST", "/servers", build_server_body(member, **asked))
     grant = {"object_type": "security_group", "object_id": group["id"], "action": "access_as_shared"}
     alt.ok("POST", "/rbac-policies", {"rbac_policy": grant | {"target_tenant": member.project}}, service=NETWORK)
-    server = boot(member, **asked)
+    server = boot_bare(member, **asked)
     assert (server["status"], server["security_groups"]) == ("ACTIVE", [{"name": "web"}])
     member.ok("POST", f"/servers/{server['id']}/action", {"removeSecurityGroup": {"name": "web"}}, status=202)
     alt.ok("DELETE", f"/security-groups/{group['id']}", service=NETWORK)
@@ -124,14 +124,14 @@ def test_the_quota_for_ports_holds_for_new_servers(member: ComputeClient, admin:
 def test_a_port_whose_type_no_host_can_plug_is_refused(member: ComputeClient, admin: ComputeClient) -> None:
     port = {"network_id": network(member), "project_id": member.project, "binding:vnic_type": "remote-managed"}
     made = admin.ok("POST", "/ports", {"port": port}, service=NETWORK)["port"]["id"]
-    said = attach(member, boot(member), 400, port_id=made)
+    said = attach(member, boot_bare(member), 400, port_id=made)
     assert "has the vnic_type remote-managed, which is not supported" in said
     assert member.refused(400, "POST", "/servers", build_server_body(member, networks=[{"port": made}])) == said
 
 
 def test_an_address_can_be_added_while_the_network_has_a_free_one(member: ComputeClient) -> None:
     small = network(member, "127.102.3.0/30")
-    server = boot(member, networks=[{"uuid": small}])["id"]
+    server = boot_bare(member, networks=[{"uuid": small}])["id"]
     said = member.refused(400, "POST", f"/servers/{server}/action", {"addFixedIp": {"networkId": small}})
     assert f"Network {small} has no free address" in said
 

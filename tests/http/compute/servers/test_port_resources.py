@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.compute.interfaces import attach, detach
 from tests.http.compute.qos_policies import NET, PLACEMENT, create_bandwidth_policy
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"
@@ -60,11 +61,11 @@ def test_a_server_is_created_with_the_bandwidth_of_its_port(
     body = {"server": {"name": "s", "flavorRef": "42", "imageRef": "", "networks": [{"port": port}]}}
     body["server"]["imageRef"] = demo.get("/v2/images?status=active", service="/image")["images"][0]["id"]
     assert "2.72" in demo.at("2.71").refused(400, "POST", "/servers", body)
-    server = boot(demo.at("2.72"), networks=[{"port": port}])
+    server = boot_bare(demo.at("2.72"), networks=[{"port": port}])
     assert (server["status"], reserved(admin, server)) == ("ACTIVE", 4000)
     profile = admin.get(f"/ports/{port}", service=NET)["port"]["binding:profile"]
     assert len(profile["allocation"]) == 1
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     assert reserved(admin, server) == 0
     assert "allocation" not in admin.get(f"/ports/{port}", service=NET)["port"]["binding:profile"]
 
@@ -79,7 +80,7 @@ def test_ports_bring_their_bandwidth_to_a_server_and_take_it_away(
     detach(demo, server, first)
     assert reserved(admin, server) == 500
     attach(demo, server, port_id=first)
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     assert reserved(admin, server) == 0
 
 
@@ -115,9 +116,9 @@ def test_a_port_cannot_be_made_for_a_server_on_a_network_with_guarantees(
     subnet = {"network_id": network, "ip_version": 4, "cidr": "127.102.0.0/24"}
     demo.ok("POST", "/subnets", {"subnet": subnet}, service=NET)
     assert network in attach(demo, server, 400, net_id=network)
-    failed = boot(demo.at("2.72"), networks=[{"uuid": network}])
+    failed = boot_bare(demo.at("2.72"), networks=[{"uuid": network}])
     assert (failed["status"], network in failed["fault"]["message"]) == ("ERROR", True)
-    remove(demo, failed["id"])
+    delete(demo, failed["id"])
     assert demo.get(f"/ports?network_id={network}", service=NET)["ports"] == []
     demo.ok("DELETE", f"/networks/{network}", service=NET)
     admin.ok("DELETE", f"/qos/policies/{policy}", service=NET)

@@ -10,8 +10,8 @@ import pytest
 
 from kilonova.core import ids
 from tests.http.compute.action_results import console, wait_for_latest_action
-from tests.http.compute.actions import IMAGE, act, wait_for_status
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE, act, boot_bare, delete, wait_for_status
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
@@ -183,7 +183,7 @@ def test_a_server_on_a_volume_gets_another_image_from_2_93_on(demo: ComputeClien
         "boot_index": 0,
         "delete_on_termination": True,
     }
-    server = boot(demo, imageRef="", block_device_mapping_v2=[disk])
+    server = boot_bare(demo, imageRef="", block_device_mapping_v2=[disk])
     path = f"/servers/{server['id']}/action"
     refusal = demo.at("2.92").refused(400, "POST", path, {"rebuild": {"imageRef": other}})
     assert "volumes get another image from microversion 2.93 on" in refusal
@@ -199,4 +199,4 @@ def test_a_server_on_a_volume_gets_another_image_from_2_93_on(demo: ComputeClien
         "rebuild",
         [("compute_rebuild_instance", "Success"), ("rebuild_server", "Success")],
     )
-    remove(demo, server["id"])
+    delete(demo, server["id"])

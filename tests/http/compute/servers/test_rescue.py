@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.actions import IMAGE, act, wait_for_status
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE, act, boot_bare, delete, wait_for_status
 
 
 @pytest.mark.parametrize("first", [None, "os-stop"])
@@ -36,10 +36,10 @@ def test_without_a_password_one_is_made(demo: ComputeClient, server: dict[str, A
 
 
 def test_a_rescued_server_can_be_deleted(demo: ComputeClient) -> None:
-    server = boot(demo)
+    server = boot_bare(demo)
     act(demo, server, "rescue")
     wait_for_status(demo, server, "RESCUE")
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_an_unusable_image_is_refused_and_the_server_is_as_before(demo: ComputeClient, server: dict[str, Any]) -> None:
@@ -57,11 +57,11 @@ def test_an_emulated_tpm_cannot_be_rescued(demo: ComputeClient, admin: ComputeCl
     flavor = {"flavor": {"name": "tpm", "ram": 64, "vcpus": 1, "disk": 1, "id": "tpm"}}
     admin.ok("POST", "/flavors", flavor)
     admin.ok("POST", "/flavors/tpm/os-extra_specs", {"extra_specs": {"hw:tpm_version": "2.0"}})
-    server = boot(demo, flavorRef="tpm")
+    server = boot_bare(demo, flavorRef="tpm")
     refusal = demo.refused(400, "POST", f"/servers/{server['id']}/action", {"rescue": None})
     assert "not supported for instance" in refusal
     assert "TPM" in refusal
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     admin.ok("DELETE", "/flavors/tpm")
 
 
@@ -75,7 +75,7 @@ def test_a_server_on_a_volume_needs_a_new_microversion_and_an_image_for_it(demo:
         "boot_index": 0,
         "delete_on_termination": True,
     }
-    server = boot(demo, imageRef="", block_device_mapping_v2=[disk])
+    server = boot_bare(demo, imageRef="", block_device_mapping_v2=[disk])
     path = f"/servers/{server['id']}/action"
     with_image = {"rescue": {"rescue_image_ref": image}}
     assert "root disk is a volume" in demo.refused(400, "POST", path, with_image)
@@ -87,5 +87,5 @@ def test_a_server_on_a_volume_needs_a_new_microversion_and_an_image_for_it(demo:
     assert demo.transport.send("PUT", f"http://cloud{IMAGE}/images/{made}/file", sent, b"rescue")[0] == 204
     demo.at("2.87").ok("POST", path, {"rescue": {"rescue_image_ref": made}})
     wait_for_status(demo, server, "RESCUE")
-    remove(demo, server["id"])
+    delete(demo, server["id"])
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)

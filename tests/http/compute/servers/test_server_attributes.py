@@ -9,35 +9,36 @@ import pytest
 from kilonova.core.context import service_context
 from kilonova.db.queries import actions
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot_bare, delete
 
 LONG, SHORT = "2001:0DB8:0:0:0:0:0:0001", "2001:db8::1"
 
 
 def test_addresses_for_access_are_shown_in_their_short_form(demo: ComputeClient) -> None:
-    server = boot(demo, accessIPv6=LONG)
+    server = boot_bare(demo, accessIPv6=LONG)
     assert server["accessIPv6"] == SHORT
     changed = demo.ok("PUT", f"/servers/{server['id']}", {"server": {"accessIPv6": "FE80:0::00A"}})
     assert changed["server"]["accessIPv6"] == "fe80::a"
     said = demo.refused(400, "PUT", f"/servers/{server['id']}", {"server": {"accessIPv6": "fe80::a%eth0"}})
     assert "accessIPv6" in said
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_the_host_name_of_a_guest_is_one_label_without_dots(demo: ComputeClient) -> None:
-    server = boot(demo.at("2.90"), name="Web_1.example.com")
+    server = boot_bare(demo.at("2.90"), name="Web_1.example.com")
     assert server["OS-EXT-SRV-ATTR:hostname"] == "web-1-example-com"
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_a_server_has_not_changed_after_the_second_that_its_updated_at_shows(demo: ComputeClient) -> None:
-    server = boot(demo)
+    server = boot_bare(demo)
     newer = demo.at("2.66")
     updated = newer.get(f"/servers/{server['id']}")["server"]["updated"]
     found = newer.get(f"/servers?changes-since={updated}&changes-before={updated}")["servers"]
     assert server["id"] in [row["id"] for row in found]
     newer.refused(400, "GET", "/servers?changes-since=2026-01-01T00:00:01.7Z&changes-before=2026-01-01T00:00:01.2Z")
-    remove(demo, server["id"])
+    delete(demo, server["id"])
 
 
 def test_the_console_log_has_as_many_lines_as_were_asked_for(demo: ComputeClient, server: dict[str, object]) -> None:
@@ -62,7 +63,7 @@ def test_servers_are_numbered_unless_the_quota_leaves_one(demo: ComputeClient, a
         made = demo.get("/servers?name=^web")["servers"]
         assert sorted(server["name"] for server in made) == names
         for server in made:
-            remove(demo, server["id"])
+            delete(demo, server["id"])
     admin.ok("DELETE", quota)
 
 

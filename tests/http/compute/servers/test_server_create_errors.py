@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import ComputeClient
-from tests.scenario.running_cloud import IMAGE, NETWORK, image
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE, NETWORK, image
 
 UNKNOWN = "0e4f9a52-7b3c-4f0e-8a11-5d2f9c7b6a10"
 PORT, FIXED = {"port": "{port}"}, {"uuid": "{private}", "fixed_ip": "{free}"}

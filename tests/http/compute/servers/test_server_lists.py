@@ -7,19 +7,19 @@ from collections.abc import Iterator
 import pytest
 
 from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
-from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.running_cloud import NETWORK
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import NETWORK, boot_bare, delete
 
 
 @pytest.fixture(scope="module")
 def fixed(demo: ComputeClient) -> Iterator[dict[str, str]]:
     """Three servers with a port, by their address."""
     (network,) = demo.get("/networks?name=private", service=NETWORK)["networks"]
-    made = [boot(demo.at("2.96"), name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("b", "a", "b")]
+    made = [boot_bare(demo.at("2.96"), name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("b", "a", "b")]
     ports = [demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"][0] for server in made]
     yield {port["fixed_ips"][0]["ip_address"]: port["device_id"] for port in ports}
     for server in made:
-        remove(demo, server)
+        delete(demo, server)
 
 
 def listed(client: ComputeClient, query: str) -> list[str]:
@@ -42,11 +42,11 @@ def test_an_address_finds_its_server_whole_in_part_and_as_an_expression(
 
 def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: ComputeClient) -> None:
     (network,) = demo.get("/networks?name=private", service=NETWORK)["networks"]
-    server = boot(demo.at("2.96"), networks=[{"uuid": network["id"]}])["id"]
+    server = boot_bare(demo.at("2.96"), networks=[{"uuid": network["id"]}])["id"]
     (port,) = demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
     address = port["fixed_ips"][0]["ip_address"]
     assert listed(demo, f"ip=^{address}$") == [server]
-    remove(demo, server)
+    delete(demo, server)
     assert listed(demo, f"ip=^{address}$") == []
 
 
@@ -108,9 +108,9 @@ def test_an_empty_launch_index_matches_every_server(admin: ComputeClient, fixed:
 
 
 def test_a_deleted_server_has_no_host_status_and_no_addresses(admin: ComputeClient, demo: ComputeClient) -> None:
-    server = boot(demo, networks="auto")["id"]
+    server = boot_bare(demo, networks="auto")["id"]
     path = f"/servers/detail?all_tenants=1&uuid={server}"
     assert [row["host_status"] for row in admin.at("2.16").get(path)["servers"]] == ["UP"]
-    remove(demo, server)
+    delete(demo, server)
     (deleted,) = admin.at("2.16").get(f"{path}&deleted=true")["servers"]
     assert (deleted["host_status"], deleted["addresses"]) == ("", {})

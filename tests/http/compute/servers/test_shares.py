@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.running_cloud import start_cloud
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import ComputeClient
 from tests.support.fake_port import serve_app
+from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 from tests.workflows.fake_manila import Manila, share
 
@@ -41,12 +42,12 @@ def member(clients: tuple[ComputeClient, ComputeClient]) -> ComputeClient:
 @pytest.fixture
 def server(member: ComputeClient) -> Iterator[str]:
     """The path of a server that is off."""
-    made = boot(member)
+    made = boot_bare(member)
     path = f"/servers/{made['id']}"
     power(member, path, "os-stop", "SHUTOFF")
     yield path
     if member.status("GET", path) == 200:
-        remove(member, made["id"])
+        delete(member, made["id"])
 
 
 @pytest.fixture
@@ -98,11 +99,11 @@ def test_administrators_see_where_a_share_comes_from(
 
 
 def test_servers_of_a_host_share_its_access(member: ComputeClient, manila: Manila, server: str, data: str) -> None:
-    other = boot(member)
+    other = boot_bare(member)
     power(member, f"/servers/{other['id']}", "os-stop", "SHUTOFF")
     for path in (server, f"/servers/{other['id']}"):
         attach(member, path, data)
-    remove(member, other["id"])
+    delete(member, other["id"])
     assert manila.hosts(data) == ["10.8.8.8"]
     member.ok("DELETE", f"{server}/shares/{data}")
     wait_until(lambda: member.get(f"{server}/shares") == {"shares": []})
@@ -114,7 +115,7 @@ def test_a_deleted_server_loses_its_access(member: ComputeClient, manila: Manila
     attach(member, server, data)
     uuid = server.rpartition("/")[2]
     assert manila.hosts(data) == [f"kilonova-{uuid}"]
-    remove(member, uuid)
+    delete(member, uuid)
     (rule,) = (rule for rule in manila.rules.values() if rule["share"] == data)
     assert rule["state"] == "queued_to_deny"
 
@@ -166,7 +167,7 @@ def test_a_cloud_without_shares_says_so(demo: ComputeClient, server_without_shar
 
 @pytest.fixture
 def server_without_shares(demo: ComputeClient) -> Iterator[str]:
-    made = boot(demo)
+    made = boot_bare(demo)
     power(demo, f"/servers/{made['id']}", "os-stop", "SHUTOFF")
     yield f"/servers/{made['id']}"
-    remove(demo, made["id"])
+    delete(demo, made["id"])

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.embedded.volumes.tables import VOLUMES
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import ComputeClient
+from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 VOLUME: dict[str, Any] = {"service": "/volume/v3"}

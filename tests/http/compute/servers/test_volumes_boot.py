@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.api.compute.volumes_boot import OPS
-from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
+from tests.support.compute_client import BASE, COMPUTE, ComputeClient
 from tests.support.waiting import wait_until
 
 PATH = "/os-volumes_boot"

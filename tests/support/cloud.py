@@ -1,7 +1,4 @@
-"""Starts an in-process all-in-one cloud with clients, and provides common requests for scenario tests.
-
-Each scenario starts its own cloud, so it is free to break it.
-"""
+"""The test cloud: that of `kilonova up`, in the test's process."""
 
 from __future__ import annotations
 
@@ -28,11 +25,11 @@ from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport, WsgiTransport
 from kilonova.wiring.process_components import Cloud
 from tests.databases import CloudDatabases
-from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, login
 from tests.support import fake_port, waiting
-from tests.support.waiting import TIMEOUT, is_stepping, wait_until
+from tests.support.compute_client import BASE, PASSWORD, ComputeClient, login
+from tests.support.resources import NETWORK, PLACEMENT, VOLUME
+from tests.support.waiting import is_stepping
 
-VOLUME, NETWORK, IMAGE, PLACEMENT = "/volume/v3", "/networking/v2.0", "/image/v2", "/placement"
 SECRETS = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
 
 
@@ -195,90 +192,3 @@ def create_http_server(cloud: Cloud, settings: ServerSettings | None = None) -> 
     assert cloud.app is not None
     host, port = cloud.base_url.removeprefix("http://").split(":")
     return HttpServer(cloud.app, host, int(port), settings or ServerSettings(), mounted=cloud.mounted)
-
-
-def image(client: ComputeClient, name: str = "cirros-0.6.3-x86_64-disk") -> str:
-    """The id of an image."""
-    return str(client.get(f"/images?name={name}", service=IMAGE)["images"][0]["id"])
-
-
-def root_disk(image_id: str) -> dict[str, Any]:
-    """The entry of `block_device_mapping_v2` for the image of `imageRef`, which is needed beside other disks."""
-    return {"uuid": image_id, "source_type": "image", "destination_type": "local", "boot_index": 0}
-
-
-def network(client: ComputeClient, name: str = "private") -> str:
-    """The id of a network."""
-    return str(client.get(f"/networks?name={name}", service=NETWORK)["networks"][0]["id"])
-
-
-def flavor(client: ComputeClient, name: str) -> str:
-    """The id of a flavor."""
-    return next(str(row["id"]) for row in client.get("/flavors")["flavors"] if row["name"] == name)
-
-
-def create(client: ComputeClient, **values: Any) -> str:
-    """POST a server of the smallest flavor; its id. Without `networks`, on the network private."""
-    server = {"name": "s", "flavorRef": "42", "networks": [{"uuid": network(client)}]} | values
-    if "imageRef" not in server and "block_device_mapping_v2" not in server:
-        server["imageRef"] = image(client)
-    return str(client.ok("POST", "/servers", {"server": server}, status=202)["server"]["id"])
-
-
-def wait_for_status(client: ComputeClient, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
-    """Wait until the server has the given status and no task state. Raises AssertionError on an unexpected ERROR."""
-
-    def found() -> dict[str, Any] | None:
-        shown: dict[str, Any] = client.get(f"/servers/{server}")["server"]
-        assert status == "ERROR" or shown["status"] != "ERROR", shown.get("fault")
-        quiet = shown["OS-EXT-STS:task_state"] is None
-        return shown if shown["status"] == status and quiet else None
-
-    shown: dict[str, Any] = wait_until(found, seconds)
-    return shown
-
-
-def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
-    """A new server that is ACTIVE."""
-    return wait_for_status(client, create(client, **values), "ACTIVE")
-
-
-def act(client: ComputeClient, server: str, action: str, value: Any = None) -> None:
-    """Request a server action and assert that it is accepted."""
-    client.ok("POST", f"/servers/{server}/action", {action: value}, status=202)
-
-
-def delete(client: ComputeClient, *servers: str) -> None:
-    """Delete servers and wait until they are gone."""
-    for server in servers:
-        client.ok("DELETE", f"/servers/{server}", status=204)
-    for server in servers:
-        server_gone(client, server)
-
-
-def server_gone(client: ComputeClient, server_id: str, seconds: float = TIMEOUT) -> None:
-    """Wait until the server no longer exists."""
-    wait_until(lambda: client.status("GET", f"/servers/{server_id}") == 404, seconds)
-
-
-def volume(client: ComputeClient, status: str = "available", **values: Any) -> str:
-    """A new volume of 1 GB that has come to this status; its id."""
-    made = client.ok("POST", "/volumes", {"volume": {"size": 1} | values}, service=VOLUME)["volume"]["id"]
-    wait_for_volume_status(client, made, status)
-    return str(made)
-
-
-def wait_for_volume_status(client: ComputeClient, volume_id: str, status: str) -> dict[str, Any]:
-    """Wait until the volume has the given status, and return it."""
-
-    def found() -> dict[str, Any] | None:
-        shown: dict[str, Any] = client.get(f"/volumes/{volume_id}", service=VOLUME)["volume"]
-        return shown if shown["status"] == status else None
-
-    shown: dict[str, Any] = wait_until(found)
-    return shown
-
-
-def volume_gone(client: ComputeClient, volume_id: str) -> None:
-    """Wait until the volume no longer exists."""
-    wait_until(lambda: client.status("GET", f"/volumes/{volume_id}", service=VOLUME) == 404)

@@ -6,9 +6,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from tests.http.compute import response_validation
+from tests.support import response_validation
 from tests.support.api_client import ApiClient, Response, send
-from tests.support.waiting import wait_until
 
 BASE = "http://127.0.0.1:8774"
 
@@ -67,24 +66,3 @@ def login(transport: Transport, user: str, project: str, password: str = PASSWOR
     assert answer.status == 201, answer.body
     token = answer.body["token"]
     return ComputeClient(transport, answer.headers["x-subject-token"], token["project"]["id"], token["user"]["id"])
-
-
-def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
-    """A new server that is ACTIVE (or ERROR), without a network, of the smallest flavor and the first image."""
-    image = client.get("/v2/images?status=active", service="/image")["images"][0]["id"]
-    server = {"name": "s", "flavorRef": "42", "imageRef": image, "networks": "none"} | values
-    newer = client.at("2.37") if client.version == "2.1" else client
-    made = newer.ok("POST", "/servers", {"server": server}, status=202)["server"]["id"]
-    found: dict[str, Any] = wait_until(lambda: _stable(newer, made))
-    return found
-
-
-def _stable(client: ComputeClient, server: str) -> dict[str, Any] | None:
-    found: dict[str, Any] = client.get(f"/servers/{server}")["server"]
-    return found if found["status"] in ("ACTIVE", "ERROR") else None
-
-
-def remove(client: ComputeClient, server: str) -> None:
-    """Delete a server and wait until it is gone."""
-    client.ok("DELETE", f"/servers/{server}", status=204)
-    wait_until(lambda: client.status("GET", f"/servers/{server}") == 404)
