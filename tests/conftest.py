@@ -49,7 +49,7 @@ _WITH_CLOUDS = ("tests/scenario/", "tests/differential/", "tests/http/bad_input/
 
 
 class _Scheduling(LoadScopeScheduling):
-    """Gives the tests of a file to one worker, so that they meet their module's cloud in the same order in every run.
+    """Gives the tests of a file to one worker, so that their module's cloud starts once.
 
     All clouds on database servers go to one worker, because two at once need more connections than a server allows.
     The cases of the fault matrix restore a checkpoint first, so they can run anywhere. Each KVM host has a folder.
@@ -67,7 +67,8 @@ class _Scheduling(LoadScopeScheduling):
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> _Scheduling:
-    """How the workers share the tests."""
+    """How the workers share the tests. Large files go first, unless the order is random."""
+    config.option.loadscopereorder = not config.getoption("random_order_enabled", False)
     return _Scheduling(config, log)
 
 

@@ -18,6 +18,8 @@ from tests.support.cloud import NO_LEFTOVERS, RunningCloud, create_http_server, 
 from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, network, wait_for_status
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def own_image(client: ComputeClient) -> str:
     """An image of a user's own, with bytes."""

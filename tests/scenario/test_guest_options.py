@@ -27,6 +27,7 @@ from tests.support.resources import (
 )
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=7)
 CONFIG = "[DEFAULT]\nforce_config_drive = true\nshutdown_timeout = 7\n[compute]\nmax_disk_devices_to_attach = 2\n"
 PATCH = {"service": IMAGE, "Content_Type": "application/openstack-images-v2.1-json-patch"}
 

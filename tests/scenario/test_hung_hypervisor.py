@@ -11,6 +11,7 @@ from tests.support.cloud import start_cloud
 from tests.support.resources import act, boot, create, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=10)
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
 CONFIG = """
 [DEFAULT]

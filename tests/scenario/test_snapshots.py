@@ -14,6 +14,8 @@ from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import IMAGE, VOLUME, act, boot_bare, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 @pytest.fixture(scope="module")
 def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:

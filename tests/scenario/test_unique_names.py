@@ -44,6 +44,7 @@ def build_server_body(client: ComputeClient, name: str, **more: object) -> dict[
     return {"server": {"name": name, "flavorRef": "42", "imageRef": image(client), "networks": "none"} | more}
 
 
+@pytest.mark.slow
 def test_a_name_that_a_server_has_is_refused(demo: ComputeClient) -> None:
     web = boot(demo, name="web", networks="none")["id"]
     said = demo.refused(409, "POST", "/servers", build_server_body(demo, "WEB"))

@@ -62,6 +62,7 @@ SERVICES: dict[str, tuple[AnyOp, ...]] = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("server")
 @pytest.mark.parametrize("host", ["evil.test", "evil.test:80/x"])
 def test_no_answer_repeats_the_host_that_a_client_invents(cloud: RunningCloud, host: str) -> None:

@@ -24,6 +24,8 @@ from tests.support.resources import (
 )
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 @pytest.fixture(scope="module")
 def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:

@@ -32,6 +32,7 @@ from tests.scheduler.fake_cloud import Cloud, build_request_spec, recent_traces
 from tests.scheduler.host_states import request, state
 from tests.scheduler.in_process_placement import add_host, own_placement
 
+pytestmark = pytest.mark.slow(sample=2)
 CONTEXT = Context(overwrite=False)
 UNIT = FlavorSpec(id=1, flavorid="1", name="unit", memory_mb=512, vcpus=1, root_gb=1)
 LARGE = FlavorSpec(id=2, flavorid="2", name="large", memory_mb=2048, vcpus=2, root_gb=5)

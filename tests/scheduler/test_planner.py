@@ -23,6 +23,7 @@ from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.fake_cloud import SMALL, Cloud, FakePlacement, build_request_spec
 from tests.scheduler.in_process_placement import own_placement
 
+pytestmark = pytest.mark.slow(sample=3)
 CTX = Context(overwrite=False)
 AVX = "HW_CPU_X86_AVX512F"
 

@@ -25,6 +25,8 @@ from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, Provider, build_reque
 from tests.scheduler.no_valid_host import no_valid_host
 from tests.sql_statements import recorded
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def test_a_server_gets_a_claimed_host_and_alternates(cloud: Cloud) -> None:
     cloud.add_hosts("small", memory_mb=8192)

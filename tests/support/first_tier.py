@@ -1,11 +1,13 @@
 """A pytest plugin that fails a stepped test that starts a thread or a process, opens a socket, or sleeps."""
 
+import itertools
 import os
 import socket
 import subprocess
 import threading
 import time
 import traceback
+from collections import Counter
 
 import pytest
 
@@ -57,3 +59,13 @@ def pytest_runtest_call(item):
 
 
 pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    """Show where the first tier spends its time. Its tests never wait, so this is CPU time on an idle machine."""
+    if config.getoption("--tier") == ["fast"]:
+        seconds = Counter()
+        for report in itertools.chain(*terminalreporter.stats.values()):
+            if isinstance(report, pytest.TestReport):
+                seconds[report.nodeid.removeprefix("tests/").partition("/")[0]] += report.duration
+        terminalreporter.line(", ".join(f"{folder} {spent:.0f} s" for folder, spent in seconds.most_common()))

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 OURS = ("kilonova", "tests", "tools", "benchmarks")
 MAX_FUNCTION, MAX_FILE = 60, 500

@@ -15,6 +15,7 @@ from tests.support.cloud import start_cloud
 from tests.support.resources import delete, image, network, wait_for_status
 from tools.distribution import ROOT
 
+pytestmark = pytest.mark.slow(sample=4)
 DERIVED = {
     "quota_usages": ("api", "SELECT * FROM quota_usages", "UPDATE quota_usages SET cores = cores - 3"),
     "instance_group_host": ("api", "SELECT * FROM instance_group_host", "UPDATE instance_group_host SET host = 'x'"),

@@ -17,6 +17,7 @@ from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.lease_takeover import take_over_workflows
 from tests.workflows.scenarios import boot, delete_all_servers, from_volume, remove, run_scenario, volume
 
+pytestmark = pytest.mark.slow(sample=5)
 Into = Callable[..., None]
 
 

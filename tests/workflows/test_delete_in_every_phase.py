@@ -24,6 +24,8 @@ from tests.workflows.scenarios import (
     volume,
 )
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 def nothing(alive: dict[str, Server]) -> None:
     assert alive == {}

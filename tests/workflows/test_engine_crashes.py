@@ -18,6 +18,8 @@ from tests.workflows.harness import (
 )
 from tests.workflows.toy_cloud import toy_setup
 
+pytestmark = pytest.mark.slow(sample=7)
+
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_workflow_killed_at_any_point_of_success_is_done_afterwards(

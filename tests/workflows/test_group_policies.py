@@ -23,6 +23,7 @@ from tests.workflows.scenarios import (
     server_group,
 )
 
+pytestmark = pytest.mark.slow(sample=2)
 EVERYWHERE = {f"sim-000{n}" for n in range(1, HOSTS + 1)}
 
 

@@ -18,6 +18,8 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, attachments, get_live_servers
 from tests.workflows.scenarios import attach, booted, request_action, volume
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 @pytest.fixture
 def disk(cloud: Cloud) -> str:

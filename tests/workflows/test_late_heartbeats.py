@@ -20,6 +20,7 @@ from tests.workflows.move_requests import migrate
 from tests.workflows.scenario_runner import _reconcile
 from tests.workflows.scenarios import boot, remove, request_action
 
+pytestmark = pytest.mark.slow(sample=15)
 OUTAGE = 3600
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
 

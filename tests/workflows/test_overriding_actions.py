@@ -28,6 +28,8 @@ from tests.workflows.scenarios import (
     volume,
 )
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 def vm_state(cloud: Cloud, uuid: str) -> str:
     return assert_stable(cloud)[uuid].vm_state

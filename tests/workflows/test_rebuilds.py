@@ -14,6 +14,8 @@ from tests.workflows.invariants import assert_stable
 from tests.workflows.scenarios import _request, booted, rebuild
 from tests.workflows.workflow_scenarios import server_on_a_volume
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def test_a_volume_that_does_not_get_the_image_in_time_leaves_an_error(cloud: Cloud) -> None:
     server = server_on_a_volume(cloud)

@@ -29,6 +29,7 @@ from tests.workflows.scenarios import (
 )
 from tests.workflows.server_faults import fault
 
+pytestmark = pytest.mark.slow(sample=20)
 EVERYWHERE = {f"sim-000{n}" for n in range(1, HOSTS + 1)}
 PORTS, CLAIMS = ("network", "POST"), ("placement", "PUT")
 NO_ADDRESS = b'{"NeutronError": {"type": "IpAddressGenerationFailure", "message": "none left", "detail": ""}}'

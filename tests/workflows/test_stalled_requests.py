@@ -40,6 +40,7 @@ def stall_next_request(monkeypatch, cloud, meanwhile):
     monkeypatch.setattr(JournaledCall, "keep_hold", stall)
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("name", ACTIONS)
 def test_nothing_changes_and_nothing_is_left(walk, name, monkeypatch):
     scenario, faults = BY_NAME[name], FaultPoints()

@@ -16,6 +16,8 @@ from tests.workflows.server_faults import fault
 from tests.workflows.stored_passwords import finish, stored
 from tests.workflows.workflow_scenarios import server_on_a_volume
 
+pytestmark = pytest.mark.slow(sample=5)
+
 
 def owners(cloud):
     with cloud.files["volumes"].read() as connection:

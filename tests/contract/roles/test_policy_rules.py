@@ -13,6 +13,7 @@ from tests.contract.roles.compute_examples import EXAMPLES
 from tests.contract.roles.examples import ExampleRunner, format_operation_name
 from tests.contract.roles.tables import table
 
+pytestmark = pytest.mark.slow(sample=3)
 ELSEWHERE: Final = {
     "os_compute_api:servers:show:host_status:unknown-only": "needs a host whose state is unknown",
     "os_compute_api:os-migrations:index:host": "needs a migration",

@@ -59,6 +59,7 @@ def test_every_operation_has_a_line_and_every_line_an_operation(service: str) ->
     assert ROWS[service].keys() == lines, f"add or remove lines in tests/contract/roles/{service}.txt"
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("line", LINES, ids=str)
 def test_an_operation_answers_each_role_as_the_table_says(things: ExampleRunner, line: Line) -> None:
     op, examples = ROWS[line.service][line.row], SERVICES[line.service][1]

@@ -50,6 +50,7 @@ def is_refused(case: Case, status: int, document: Any, place: FieldPath, value: 
     return status == 400
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_a_field_with_a_wrong_value_is_refused_and_one_that_fits_breaks_nothing(
     case: Case, admin: ComputeClient

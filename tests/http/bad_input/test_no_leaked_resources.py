@@ -12,6 +12,8 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=5)
+
 
 def list_project_resources(client: ComputeClient) -> dict[str, list[str]]:
     """Return the resource IDs and quota usage that a server create request could leak in a project."""

@@ -13,6 +13,8 @@ from kilonova.embedded.identity.tables import USERS
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.identity.client import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, id_of, login, password_login
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/v3", 200), ("/v3/", 200)])
 def test_version_discovery_needs_no_token(nobody: IdentityClient, path: str, status: int) -> None:

@@ -12,6 +12,8 @@ from kilonova.embedded.images.app import NOT_SERVED
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.images.client import V20, V21, ImageClient
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/versions", 200)])
 def test_version_discovery_needs_no_token(app: Any, path: str, status: int) -> None:

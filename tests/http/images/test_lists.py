@@ -172,6 +172,7 @@ def query_of(random: Random) -> list[tuple[str, str]]:
     return found
 
 
+@pytest.mark.slow
 def test_lists_and_their_pages_match_the_reference_search(filled: tuple[Any, ReferenceSearch]) -> None:
     app, slow = filled
     random, found = Random(11), 0

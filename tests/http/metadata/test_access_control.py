@@ -18,6 +18,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import advance
 
+pytestmark = pytest.mark.slow(sample=2)
 PATH = "/openstack/latest/meta_data.json"
 PASSWORD = "/openstack/latest/password"
 UNKNOWN_ID = "11111111-2222-3333-4444-555555555555"

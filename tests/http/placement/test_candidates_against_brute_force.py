@@ -37,6 +37,7 @@ from tests.http.placement.conftest import PlacementClient, allocation
 from tests.unit.placement.candidates import brute_force
 from tests.unit.placement.candidates.hypothesis_strategies import SHARES, queries, worlds
 
+pytestmark = pytest.mark.slow
 EXAMPLES = 40
 CONSUMER = "00000000-0000-4000-8000-00000000000c"
 

@@ -21,6 +21,7 @@ from tests.http.placement.conftest import PlacementClient, allocation
 from tests.support.api_client import Response
 from tests.unit.core.metric_values import values
 
+pytestmark = pytest.mark.slow(sample=2)
 Samples = dict[tuple[str, str], float]
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 

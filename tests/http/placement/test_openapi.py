@@ -39,6 +39,7 @@ def test_it_is_the_newest_version_unless_another_is_asked_for(client: PlacementC
     assert client.at("1.99").nobody()("GET", "/openapi.json").status == 406
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("version", LINES)
 def test_every_operation_of_a_version_is_described_with_its_bodys_and_querys_fields(
     client: PlacementClient, version: str

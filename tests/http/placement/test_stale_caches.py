@@ -83,6 +83,7 @@ def _reshape_allocations(client: PlacementClient, host: str) -> Any:
 USES: Final = (_traits, _inventories, _inventory, _allocations, _reshape, _reshape_allocations)
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("follower", [None, "CUSTOM_NEW"])
 @pytest.mark.parametrize("by_another", [False, True], ids=["here", "by another process"])
 @pytest.mark.parametrize("use", USES, ids=lambda use: use.__name__.strip("_"))

@@ -22,6 +22,7 @@ from tests.support.compute_client import BASE, PASSWORD, ComputeClient, login
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 SESSION, SERVERS = "/page/session/8774", "/compute/v2.1/servers"
 DEMO = {"user": "demo", "project": "demo", "password": PASSWORD}

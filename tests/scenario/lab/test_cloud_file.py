@@ -22,6 +22,7 @@ from tests.support.cloud_process import login as log_in
 from tests.support.compute_client import login
 from tests.support.resources import IMAGE, NETWORK, VOLUME, wait_for_status
 
+pytestmark = pytest.mark.slow(sample=10)
 EXAMPLE = (Path(__file__).parents[3] / "examples/cloud.yaml").read_text()
 UBUNTU, EXTERNAL = "5d4c1e9a-7b52-4a0e-9f3c-2a6b8d1e0f24", "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
 DECLARED = re.compile(

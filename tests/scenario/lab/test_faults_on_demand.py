@@ -25,6 +25,7 @@ from tests.support.cloud import RunningCloud, settings, start_cloud
 from tests.support.resources import IMAGE, NETWORK, PLACEMENT, VOLUME, act, boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=5)
 HOST = "OS-EXT-SRV-ATTR:host"
 
 

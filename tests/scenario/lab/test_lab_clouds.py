@@ -30,6 +30,8 @@ from tests.support.compute_client import login
 from tests.support.resources import NETWORK, VOLUME, image, root_disk
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=5)
+
 
 @pytest.fixture(scope="module")
 def main(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:

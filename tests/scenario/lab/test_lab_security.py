@@ -104,6 +104,7 @@ def test_a_full_disk_leaves_the_saved_recording(
     assert (command(cloud, "calls", "save", file), file.read_text()) == (1, "earlier")
 
 
+@pytest.mark.slow
 def test_a_token_does_not_pass_to_another_user_with_the_same_seeded_id(cloud: RunningCloud) -> None:
     with lab_cloud(cloud, seed=1) as seeded:
         boss = new_user(seeded.admin, "boss", "admin")

@@ -75,6 +75,7 @@ def test_nothing_can_be_saved_before_a_start(tmp_path: Path) -> None:
         assert "kilonova calls start" in new.admin.refused(404, "GET", "/recording/calls", service=LAB)
 
 
+@pytest.mark.slow
 def test_a_recording_replays_on_another_and_slower_cloud(cloud: RunningCloud, recording: Path, capsys: Output) -> None:
     for kind in ("slow-build", "driver-delay"):
         add_fault(cloud, kind, seconds=0.2, times=1)

@@ -17,6 +17,8 @@ from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.compute_client import login
 from tests.support.resources import IMAGE, VOLUME
 
+pytestmark = pytest.mark.slow(sample=7)
+
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:

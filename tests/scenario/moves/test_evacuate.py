@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.databases import CloudDatabases
 from tests.scenario.move_helpers import act_and_wait, boot_with_volume, force_down, host_of, last_migration, refusal
 from tests.support.cloud import start_cloud
@@ -26,6 +28,7 @@ def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(
         force_down(here, source, False)
 
 
+@pytest.mark.slow
 def test_what_the_microversions_of_evacuate_change(tmp_path: Path) -> None:
     config = "[filter_scheduler]\nenabled_filters = ComputeFilter, IsolatedHostsFilter\nisolated_hosts = sim-0003\n"
     with start_cloud(tmp_path / "state", hosts=3, config=config) as here:

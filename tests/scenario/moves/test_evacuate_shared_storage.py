@@ -22,6 +22,7 @@ def evacuate(admin: ComputeClient, server: str, shared: bool | str, status: str)
     return wait_for_status(admin, server, status)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True], ids=["local", "shared"])
 def test_a_wrong_on_shared_storage_fails_the_evacuation_and_the_right_one_succeeds(
     tmp_path: Path, shared: bool

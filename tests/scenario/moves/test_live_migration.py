@@ -17,6 +17,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=5)
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
 AUTO = {"host": None, "block_migration": "auto"}
 command = scheduler_commands.command

@@ -16,6 +16,7 @@ from tests.support.compute_client import BASE
 from tests.support.resources import act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=15)
 ONE, HOST, HA = "sim-0001", "OS-EXT-SRV-ATTR:host", "kilonova:ha"
 command = scheduler_commands.command
 

@@ -24,6 +24,7 @@ from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.resources import boot, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=5)
 TINY, SMALL, XLARGE = ({"flavorRef": number} for number in "125")
 
 

@@ -14,6 +14,7 @@ from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.resources import IMAGE, boot, delete, volume, wait_for_volume_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=5)
 OFFLOADED = "SHELVED_OFFLOADED"
 
 

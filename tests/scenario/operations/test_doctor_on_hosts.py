@@ -19,6 +19,7 @@ from tests.support.doctor import assert_named, doctor, faults
 from tests.support.resources import NETWORK, VOLUME, delete, volume, volume_gone
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=20)
 STEPS = ("boot", "attach", "live migration", "cold migration", "detach", "delete")
 CONFIG = """
 [DEFAULT]

@@ -17,6 +17,7 @@ from kilonova.core import ids
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.resources import PLACEMENT, boot, delete
 
+pytestmark = pytest.mark.slow(sample=4)
 QUICK = ("--age", "0", "--pause", "0.05")
 
 

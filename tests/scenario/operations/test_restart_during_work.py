@@ -10,6 +10,7 @@ from tests.databases import CloudDatabases
 from tests.support.cloud import NO_LEFTOVERS, start_cloud
 from tests.support.resources import NETWORK, boot, create, delete, server_gone, wait_for_status
 
+pytestmark = pytest.mark.slow(sample=2)
 VERSION = "2.96"
 
 

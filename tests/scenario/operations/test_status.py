@@ -19,6 +19,7 @@ from tests.support.resources import PLACEMENT, act, boot, delete, wait_for_statu
 from tests.support.waiting import wait_until
 from tests.unit.core.metric_values import read_samples
 
+pytestmark = pytest.mark.slow(sample=3)
 __all__ = ["command"]
 LAB = "/lab"
 WORDS = ("status", "--os-cloud", "any")

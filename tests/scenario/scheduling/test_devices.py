@@ -14,6 +14,7 @@ from tests.support.cloud import NO_LEFTOVERS, start_cloud
 from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=4)
 VERSION = "2.96"
 CONFIG = """
 [simulated]

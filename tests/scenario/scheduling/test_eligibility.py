@@ -62,6 +62,7 @@ CIRROS = "cirros-0.6.3-x86_64-disk"
 CONFINED, KEPT_OUT = "allowed partly empty blocked", "blocked partly empty allowed"
 
 
+@pytest.mark.slow(sample=6)
 @pytest.mark.parametrize(
     ("switch", "row", "expected"),
     [

@@ -13,6 +13,7 @@ from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.resources import act, boot
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=4)
 __all__ = ["command"]  # fixtures
 
 CONFIG = """

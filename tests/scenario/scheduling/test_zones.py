@@ -14,6 +14,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=3)
 VERSION = "2.96"
 
 

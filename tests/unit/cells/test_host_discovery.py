@@ -17,6 +17,8 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import hosts, services
 from kilonova.sql.engine import Database
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 class Site:
     """An API database and two cells, in files."""

@@ -28,6 +28,7 @@ from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import nodes
 from tests.unit.db.sample_rows import server as row
 
+pytestmark = pytest.mark.slow(sample=15)
 SERVERS = {"postgresql": os.environ.get("KILONOVA_TEST_POSTGRESQL"), "mariadb": os.environ.get("KILONOVA_TEST_MARIADB")}
 CELL0 = "00000000-0000-0000-0000-000000000000"
 NOWHERE = "11111111-2222-3333-4444-555555555555"

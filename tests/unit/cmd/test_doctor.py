@@ -42,6 +42,7 @@ def state(tmp_path_factory):
     return folder
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize(
     ("changes", "check", "result", "setting"),
     [

@@ -23,6 +23,7 @@ from kilonova.sql.engine import Database
 from tests.ports import free_port
 from tests.unit.db import sample_rows
 
+pytestmark = pytest.mark.slow(sample=10)
 CELL0 = "00000000-0000-0000-0000-000000000000"
 NOWHERE = "11111111-2222-3333-4444-555555555555"
 BROKER = "rabbit://nova:secret@127.0.0.1:1/nova"

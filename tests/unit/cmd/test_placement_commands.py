@@ -22,6 +22,8 @@ from kilonova.sql.engine import Database
 from tests.unit.operate.placement.source_database import SourceDatabase
 from tests.unit.placement.store.conftest import Store
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 @dataclass
 class Site:

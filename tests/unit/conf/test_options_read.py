@@ -16,6 +16,7 @@ import pytest
 import kilonova
 from kilonova.conf.load import APPLICATIONS
 
+pytestmark = pytest.mark.slow
 PACKAGE = Path(kilonova.__file__).parent
 
 # This list may only shrink: each entry is a promise to an operator that is not kept yet.

@@ -57,6 +57,7 @@ def large(hosts: int, servers: int, extra: int = 0) -> Decision:
     )
 
 
+@pytest.mark.slow(sample=4)
 @pytest.mark.parametrize(("hosts", "servers", "extra"), [(10, 1, 0), (2_000, 1, 0), (50_000, 1000, 0), (10, 1, 2000)])
 def test_a_decision_takes_no_more_than_its_bound(hosts: int, servers: int, extra: int) -> None:
     decision = large(hosts, servers, extra)

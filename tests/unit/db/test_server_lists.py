@@ -117,6 +117,7 @@ def matches(row: Server, tags: set[str], wanted: ServerFilter) -> bool:
     ))  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("few")
 def test_any_filters_and_sort_keys_give_the_same_pages_as_in_python(
     cell: Database, known: dict[str, tuple[Server, set[str]]], rng: random.Random

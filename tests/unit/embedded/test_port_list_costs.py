@@ -18,6 +18,7 @@ from kilonova.sql.engine import Database
 from tests.databases import DatabasePool
 from tests.query_cost import ReadMeter, analyse
 
+pytestmark = pytest.mark.slow(sample=3)
 MANY: Final = 3600
 PAGE: Final = 5
 START: Final = datetime(2026, 1, 1)

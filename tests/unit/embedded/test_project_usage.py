@@ -82,6 +82,7 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Database]:
         yield database
 
 
+@pytest.mark.slow
 def test_an_upgrade_gives_shared_and_external_networks_their_policies(old: Database) -> None:
     migrate.upgrade(old, DATABASES["network"], "0007")
     rows = [row(network.NETWORKS, project_id="p", shared=n & 1 == 1, external=n & 2 == 2) for n in range(4)]

@@ -141,6 +141,7 @@ def server(**values: Any) -> dict[str, Any]:
     return {"server": {"name": "s", "flavorRef": "1", "networks": []} | values}
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize(
     ("values", "versions"),
     [

@@ -19,6 +19,7 @@ from kilonova.http.transport import WsgiTransport
 from tests.unit.http.conftest import Echo
 from tests.unit.http.fake_keystone import Keystone, token
 
+pytestmark = pytest.mark.slow(sample=3)
 INBOUND = "req-12345678-1234-1234-1234-123456789abc"
 
 

@@ -21,6 +21,7 @@ from kilonova.http.policy import (
     to_credentials,
 )
 
+pytestmark = pytest.mark.slow(sample=4)
 SCOPES: dict[str, dict[str, Any]] = {
     "project": {"project_id": "p1"},
     "system": {"system_scope": "all"},

@@ -15,6 +15,7 @@ from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.placement import app as placement_app
 from kilonova.placement import policy as placement_policy
 
+pytestmark = pytest.mark.slow(sample=3)
 RULE = "os_compute_api:limits"
 
 

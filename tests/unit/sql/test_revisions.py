@@ -23,6 +23,7 @@ from tests.databases import CLOUD, EMBEDDED, KINDS
 from tests.deploy.temporary_databases import databases
 from tools.migration import DATABASES
 
+pytestmark = pytest.mark.slow(sample=4)
 Make = Callable[[], Database]
 
 

@@ -12,7 +12,7 @@ from tests.deploy.temporary_databases import databases
 from tests.takeover import offline, recorded
 from tests.takeover.offline import OWN_DATABASES, Kilonova, Nova, run
 
-pytestmark = pytest.mark.usefixtures("short_watch")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("short_watch")]
 
 
 def count_servers(nova):

@@ -6,6 +6,8 @@ import pytest
 
 from tests.takeover.offline import run
 
+pytestmark = pytest.mark.slow
+
 
 def describe(report):
     return "\n".join(f"{row['subject']}: {row['problem']} {row['remedy']}" for row in report["obstacles"])

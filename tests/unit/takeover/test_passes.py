@@ -15,7 +15,7 @@ from tests.deploy.temporary_databases import databases
 from tests.takeover import offline
 from tests.takeover.offline import run
 
-pytestmark = pytest.mark.usefixtures("short_watch")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("short_watch")]
 
 KILLED_AT_THIRD_INSERT = """
 import os, signal, sys

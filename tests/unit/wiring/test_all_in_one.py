@@ -16,6 +16,8 @@ from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.wiring.placement import create_placement_service
 from tests.support.cloud import settings
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 def test_a_database_that_is_named_is_there_and_the_others_are_files(tmp_path: Path) -> None:
     groups = {"database": "cell", "placement_database": "p", "embedded": "{service}"}

@@ -67,6 +67,7 @@ def test_each_step_of_a_first_set_up_is_waited_for(conf: Path) -> None:
     assert issubclass(CellZeroMissing, Unavailable)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["api", "cell", "cell_cell0"])
 def test_tables_of_another_version_are_refused(conf: Path, name: str) -> None:
     run("db", "sync", "--api", conf=conf)

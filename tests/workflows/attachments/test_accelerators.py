@@ -37,6 +37,8 @@ from tests.workflows.scenarios import (
     run_with_kills,
 )
 
+pytestmark = pytest.mark.slow(sample=7)
+
 
 def accelerated(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
     return boot(cloud, count, flavor_ref="fpga", networks="none", **values)

@@ -16,6 +16,8 @@ from tests.workflows import move_requests
 from tests.workflows.invariants import assert_stable, attachments, volumes
 from tests.workflows.scenarios import attach, booted, detach, remove, request_action, volume
 
+pytestmark = pytest.mark.slow(sample=7)
+
 
 @pytest.fixture
 def attached(cloud):

@@ -19,6 +19,7 @@ from tests.workflows.sr_iov_ports import OPTIONS, assert_functions_agree, get_sl
 from tests.workflows.temp_folders import create_fast_temp_folder
 from tests.workflows.workflow_scenarios import BY_NAME
 
+pytestmark = pytest.mark.slow(sample=10)
 FIRST, SECOND = "0000:80:02.0", "0000:80:02.1"
 
 

@@ -11,6 +11,8 @@ from tests.workflows.move_requests import confirm, migrate
 from tests.workflows.network_changes import change_network
 from tests.workflows.scenarios import attach_interface, booted, detach_interface, port, rebuild, remove, request_action
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 def settled(cloud, server):
     cloud.run()

@@ -16,6 +16,8 @@ from tests.workflows.fake_manila import share
 from tests.workflows.invariants import get_live_servers
 from tests.workflows.scenarios import attach_share, booted, detach_share, remove, request_action
 
+pytestmark = pytest.mark.slow(sample=4)
+
 
 @pytest.fixture
 def server(cloud: Cloud) -> str:

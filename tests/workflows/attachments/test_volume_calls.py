@@ -14,6 +14,8 @@ from tests.workflows.invariants import assert_stable, attachments, volumes
 from tests.workflows.repairs import run_twice
 from tests.workflows.scenarios import attach, boot, booted, from_volume, remove, run_with_kills, volume
 
+pytestmark = pytest.mark.slow(sample=3)
+
 
 @pytest.fixture
 def disk(cloud):

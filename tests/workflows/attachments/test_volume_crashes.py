@@ -93,6 +93,7 @@ def test_a_request_keeps_its_workflow_as_long_as_it_renews_its_hold(
     assert bool(assert_stable(cloud, kept_volumes=cloud.own_volumes)[server].attachments) is not stalls
 
 
+@pytest.mark.slow(sample=4)
 @pytest.mark.parametrize("ask", [attach, detach], ids=["attach", "detach"])
 @pytest.mark.parametrize("lost", [1, 1000], ids=["one answer", "all answers"])
 def test_what_the_guest_has_done_is_not_taken_back_because_an_answer_is_lost(

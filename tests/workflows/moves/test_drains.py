@@ -17,6 +17,7 @@ from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.move_requests import server_in_the_wrong_cell
 from tests.workflows.scenarios import booted, server_group
 
+pytestmark = pytest.mark.slow(sample=3)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
 
 

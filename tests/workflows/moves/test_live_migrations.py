@@ -25,6 +25,8 @@ from tests.workflows.move_requests import evacuate, force_down
 from tests.workflows.scenario_runner import FaultPoints, _reconcile
 from tests.workflows.scenarios import detach_interface, from_volume, guaranteed_port, remove, request_action
 
+pytestmark = pytest.mark.slow(sample=10)
+
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
     """Run to completion, check for leaks, and return (migration status, server host, vm_state)."""

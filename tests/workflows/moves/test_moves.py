@@ -37,6 +37,7 @@ from tests.workflows.scenarios import (
 )
 from tests.workflows.workflow_scenarios import BY_NAME
 
+pytestmark = pytest.mark.slow(sample=15)
 HOSTS = {f"sim-000{number}" for number in range(1, 5)}
 
 

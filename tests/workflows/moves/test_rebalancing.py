@@ -26,6 +26,7 @@ from tests.workflows.invariants import assert_stable
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.live_migration_settings import ENDLESS, OTHER
 
+pytestmark = pytest.mark.slow(sample=10)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
 SPREAD, PACK = RebalanceRequest("spread"), RebalanceRequest("pack")
 Clouds = Callable[..., Cloud]

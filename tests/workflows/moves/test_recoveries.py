@@ -17,6 +17,7 @@ from tests.workflows.live_migration_settings import OTHER
 from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover, repeat
 from tests.workflows.scenarios import request_action, rescue
 
+pytestmark = pytest.mark.slow(sample=15)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
 
 

@@ -22,6 +22,8 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers, guests
 from tests.workflows.scenarios import boot, booted, remove, request_action, rescue, soft_delete
 
+pytestmark = pytest.mark.slow(sample=4)
+
 
 def loop(cloud: Cloud, **settings: Any) -> ReconcilerLoop:
     """The reconcilers of a cloud with these settings."""

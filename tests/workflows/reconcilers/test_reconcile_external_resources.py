@@ -20,6 +20,7 @@ from tests.workflows.invariants import allocations, assert_stable, attachments, 
 from tests.workflows.repairs import apply_findings, pending, reconcile_manually
 from tests.workflows.scenarios import attach, booted, delete_all_servers, detach, from_volume, port, volume
 
+pytestmark = pytest.mark.slow(sample=5)
 UNKNOWN_ID = "11111111-1111-4111-8111-111111111111"
 
 

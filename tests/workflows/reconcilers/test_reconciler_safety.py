@@ -45,6 +45,7 @@ from tests.workflows.scenarios import (
     volume,
 )
 
+pytestmark = pytest.mark.slow(sample=20)
 MANY = ComputeSettings().max_affected_servers + 1
 BEYOND_THE_LIMIT = [(1, 0), pytest.param(MANY, MANY - 1, marks=pytest.mark.full)]
 NO_PORTS = ("/ports", 200, b'{"ports": []}')

@@ -32,6 +32,7 @@ from tests.workflows.invariants import allocations, assert_stable, get_live_serv
 from tests.workflows.repairs import apply_findings, pending
 from tests.workflows.scenarios import Interruption, boot, booted, delete_all_servers, remove, report_event, server_group
 
+pytestmark = pytest.mark.slow(sample=10)
 LIST_EACH_S = ComputeSettings().sync_power_state_interval
 
 

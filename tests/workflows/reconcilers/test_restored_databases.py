@@ -18,6 +18,8 @@ from tests.workflows.invariants import assert_stable, get_live_servers, guests, 
 from tests.workflows.repairs import pending, reconcile_manually
 from tests.workflows.scenarios import attach, boot, booted, detach, from_volume, port, remove, request_action, volume
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def reconcile_for_five_minutes(cloud: Cloud) -> None:
     """Run the reconcilers for five simulated minutes, at the longest intervals that the conductor uses."""

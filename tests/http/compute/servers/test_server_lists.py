@@ -50,6 +50,7 @@ def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: ComputeClien
     assert listed(demo, f"ip=^{address}$") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", ["asc", "desc"])
 def test_pages_in_the_order_of_any_sort_key_have_each_server_once(
     admin: ComputeClient, fixed: dict[str, str], direction: str

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -9,6 +10,8 @@ from kilonova.placement.candidates import partial_snapshot, search, snapshot_upd
 from kilonova.placement.candidates.request import Candidates, Query
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
 from tests.unit.placement.candidates.hypothesis_strategies import queries, worlds
+
+pytestmark = pytest.mark.slow
 
 
 def _uuids(snapshot: ProviderSnapshot, found: Candidates) -> set[tuple[str, ...]]:

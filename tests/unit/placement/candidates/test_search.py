@@ -15,6 +15,7 @@ from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnaps
 from tests.unit.placement.candidates import brute_force
 from tests.unit.placement.candidates.hypothesis_strategies import NOW, SHARES, queries, worlds
 
+pytestmark = pytest.mark.slow(sample=20)
 both_ways = pytest.mark.parametrize("small", [0, vectorised_join.MAX_COMBINATIONS], ids=["search", "join"])
 """Everything searched scope by scope, and everything of these small worlds joined."""
 

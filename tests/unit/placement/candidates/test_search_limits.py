@@ -18,6 +18,7 @@ from kilonova.placement.store.name_tables import NameTables
 from tests.unit.placement.candidates import brute_force
 from tests.unit.placement.candidates.hypothesis_strategies import NOW, SHARES
 
+pytestmark = pytest.mark.slow(sample=2)
 MEGABYTES = 250
 """What a search, and as much again what writing its answer may take at most; the worst found are 40 and 180."""
 

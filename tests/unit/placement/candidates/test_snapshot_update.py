@@ -14,6 +14,7 @@ from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot, Rows, compute_checksum
 from tests.unit.placement.candidates.hypothesis_strategies import SHARES, queries, worlds
 
+pytestmark = pytest.mark.slow
 fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 
 
