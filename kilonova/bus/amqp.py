@@ -178,7 +178,7 @@ class AmqpBus:
         self._addresses, self._brokers = _parse_brokers(options)
         self._transport = messaging.get_rpc_transport(options)
         transient_queues.disable_fanout(self._transport)
-        library_shortcuts.apply(self._transport)
+        library_shortcuts.poll_less_often()
         self._missing_options = _list_missing_durability_options(options.oslo_messaging_rabbit)
         self._client = messaging.get_rpc_client(
             self._transport,

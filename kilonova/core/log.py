@@ -1,4 +1,4 @@
-"""Logging set-up, with a formatter that writes oslo.log's default format four times faster than oslo.log.
+"""Logging set-up, with a faster formatter for oslo.log's default format.
 
 `setup` reads oslo.log's options. For features that only oslo.log has (custom formats, JSON, syslog, journal, rotation
 by time, a logging configuration file) it uses oslo.log itself. Where several services share a process, each line names
@@ -145,7 +145,6 @@ def setup(conf: Any, service: str) -> None:
 def _set_up_oslo_log(conf: Any, service: str) -> None:
     from oslo_log import log as oslo_log
 
-    logging.logProcesses = logging.logThreads = True  # these formats may need them
     if conf.log_config_append:
         log_config.apply_file(conf, service)
     else:
@@ -181,9 +180,6 @@ def _set_up_handlers(conf: Any, service: str) -> None:
         name, _, level = pair.partition("=")
         logging.getLogger(name).setLevel(int(level) if level.strip().isdecimal() else level.strip().upper())
     logging.captureWarnings(True)
-    # our format has no caller, thread or process, so logging need not look them up (logging HOWTO, Optimization)
-    logging._srcfile = None
-    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
 
 
 _FORMATS = (

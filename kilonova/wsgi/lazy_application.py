@@ -110,7 +110,6 @@ class LazyApplication:
         findings = review(conf, (self._name,))
         findings.require_usable()
         log.setup(conf, f"kilonova-{self._name}")
-        logging.logProcesses = logging.logThreads = True  # log formats of the WSGI server may need them
         findings.log()
         tracing.setup(conf, f"kilonova-{self._name}")
         port = self._open_port(conf)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 import pkgutil
 import socket
 import threading
@@ -70,12 +69,6 @@ def test_the_request_context_is_stored_by_thread() -> None:
     from oslo_context import context
 
     assert isinstance(context._request_store, threading.local), "adapt kilonova/core/context.py"
-
-
-def test_logging_skips_the_search_for_the_caller_without_its_source_file(monkeypatch, caplog) -> None:
-    monkeypatch.setattr(logging, "_srcfile", None)
-    logging.getLogger(__name__).error("Who calls?")
-    assert caplog.records[0].lineno == 0, "adapt kilonova/core/log.py"
 
 
 def test_compiled_statements_have_the_same_attributes() -> None:
@@ -173,9 +166,7 @@ def test_the_versions_have_an_upper_bound(name: str) -> None:
 def test_oslo_messaging_has_the_parts_that_the_shortcuts_replace() -> None:
     """They are used in kilonova/bus/library_shortcuts.py."""
     from oslo_messaging import server
-    from oslo_messaging._drivers import amqpdriver, impl_rabbit, pool
+    from oslo_messaging._drivers import amqpdriver
 
     assert "ACK_REQUEUE_EVERY_SECONDS_MIN" in amqpdriver.ReplyWaiter.poll.__code__.co_names
-    assert "connection_cls" in pool.ConnectionPool.create.__code__.co_names
-    assert list(inspect.signature(impl_rabbit.Connection.ensure).parameters)[:2] == ["self", "method"]
     assert "self._work_executor = self._executor_cls(**executor_opts)" in inspect.getsource(server)
