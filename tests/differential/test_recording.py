@@ -15,7 +15,7 @@ from tests.differential.suites import EXAMPLES, OPERATIONS, SUITES, get_cases
 from tests.differential.variants import get_alternatives
 from tests.support.manual import list_row_titles
 
-pytestmark = pytest.mark.slow(sample=10)
+pytestmark = pytest.mark.slow
 ALL_EXAMPLES = [example for examples in EXAMPLES.values() for example in examples]
 
 

@@ -22,6 +22,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.weighing import Ranking
 from tests.scheduler.host_states import aggregate, request, state
 
+pytestmark = pytest.mark.slow(sample=4)
 ROOM = Path(kilonova.scheduler.__file__).parent
 PLUGINS = [path for folder in ("filters", "weighers", "request_filters") for path in (ROOM / folder).glob("*.py")]
 IMPURE = {"host_cache", "service", "claim", "candidates", "pipeline", "placing", "registry"}

@@ -22,6 +22,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.fake_cloud import Cloud, build_request_spec
 from tests.scheduler.in_process_placement import add_host, own_placement
 
+pytestmark = pytest.mark.integration
 CONTEXT = Context(overwrite=False)
 WRITERS = 8
 UNIT = FlavorSpec(id=1, flavorid="1", name="unit", memory_mb=512, vcpus=1, root_gb=0)
@@ -55,7 +56,6 @@ class Region:
         return {consumer: uuid for uuid in self.uuids for consumer in self.client.get_provider_allocations(uuid)}
 
 
-@pytest.mark.integration
 @settings(max_examples=12, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     slots=st.lists(st.integers(1, 3), min_size=1, max_size=5),
@@ -103,7 +103,6 @@ def test_single_servers_fill_the_last_slot_and_only_those_without_one_are_refuse
             region.cloud.close()
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(
     ("policy", "rules", "expected"),
     [

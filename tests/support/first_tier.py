@@ -10,6 +10,7 @@ import traceback
 from collections import Counter
 
 import pytest
+import sqlalchemy as sa
 
 from tests.support.stepping import is_stepped
 
@@ -34,6 +35,12 @@ def _guard(owner, name, action):
         return original(*arguments, **options)
 
     setattr(owner, name, guarded)
+
+
+@sa.event.listens_for(sa.engine.Engine, "do_connect")
+def _check_connection(dialect, *_):
+    if dialect.name != "sqlite":  # drivers in C open their own sockets
+        _refuse("open a socket")
 
 
 _guard(socket.socket, "__init__", "open a socket")

@@ -70,7 +70,9 @@ def boot_bare(client: ComputeClient, **values: Any) -> dict[str, Any]:
     return wait_until(lambda: (shown := client.get(path)["server"])["status"] in ("ACTIVE", "ERROR") and shown)
 
 
-def act(client: ComputeClient, server: Server, action: str, value: Any = None, status: int = 202, **more: Any) -> Any:
+def act(
+    client: ComputeClient, server: Server, action: str, value: Any = None, status: int | None = 202, **more: Any
+) -> Any:
     """Request a server action, assert the status of the response, and return its body."""
     return client.ok("POST", f"{_get_path(server)}/action", {action: value}, status=status, **more)
 

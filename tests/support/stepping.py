@@ -8,6 +8,7 @@ import re
 import sqlite3
 import time
 import zlib
+from collections import defaultdict
 from contextlib import ExitStack
 from datetime import UTC, timedelta
 from unittest import mock
@@ -25,13 +26,13 @@ from tests.support.tiers import get_tier
 _UPTIME = 100_000.0  # seconds: no real monotonic clock starts at 0
 _BEHIND = 60.0  # seconds, so that a test that compares with the real time fails always, not by chance
 _SLOW = pytest.StashKey[bool]()
-_NUMBERS = pytest.StashKey[itertools.count]()
 _ON_SERVER = re.compile(r"[\[-](postgresql|mariadb|rabbitmq|zsh|fish)")
 _REPLACED = {
     "kilonova.conf.load._detect_my_ip": lambda: "127.0.0.1",  # these two would open a socket
     "kilonova.virt.simulated.console_server.ConsoleServer.get_port": lambda _self: 5900,
     "kilonova.embedded.identity.passwords._COST": 16,  # as in lab clouds
 }
+_case_numbers = defaultdict(itertools.count)  # by marker
 _installed = ExitStack()
 _steppers = []  # at most one
 
@@ -48,9 +49,9 @@ def is_stepped(item):
 
 def pytest_itemcollected(item):
     """Move slow tests to the second tier, except for a sample. They stay stepped, unless they need more than time."""
-    node, slow = next(item.iter_markers_with_node("slow"), (None, None))
+    slow = item.get_closest_marker("slow")
     if slow and not any(map(item.get_closest_marker, ("integration", "full"))) and not _ON_SERVER.search(item.name):
-        number = next(node.stash.setdefault(_NUMBERS, itertools.count()))
+        number = next(_case_numbers[id(slow)])
         if "sample" not in slow.kwargs or number % slow.kwargs["sample"]:
             item.stash[_SLOW] = True
             item.add_marker("integration")

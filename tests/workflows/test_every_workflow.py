@@ -55,6 +55,7 @@ def test_undisturbed(walk, scenario):
     assert bool(told.server) == scenario.has_server
 
 
+@pytest.mark.slow(sample=10)
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
 def test_killed_anywhere(walk, scenario, most):
     assert fault_injection.kill(walk, scenario, most=most) > 0
@@ -90,6 +91,7 @@ def test_overridden_anywhere(walk, scenario, most):
         assert disturb(walk, scenario, other, most) > 0
 
 
+@pytest.mark.slow(sample=10)
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
 def test_failing_at_each_step(walk, scenario, most):
     assert fault_injection.fail(walk, scenario, most) >= min(2, most or 2)

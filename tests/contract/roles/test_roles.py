@@ -70,6 +70,7 @@ def test_an_operation_answers_each_role_as_the_table_says(things: ExampleRunner,
     )
 
 
+@pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("line", AT_FIRST, ids=str)
 def test_an_operation_answers_each_role_alike_at_its_first_version(things: ExampleRunner, line: Line) -> None:
     op = ROWS["compute"][line.row]

@@ -10,7 +10,7 @@ from tests.support.waiting import wait_until
 
 
 def console(client: ComputeClient, server: dict[str, Any]) -> str:
-    text: str = act(client, server, "os-getConsoleOutput", {})["output"]
+    text: str = act(client, server, "os-getConsoleOutput", {}, 200)["output"]
     return text
 
 

@@ -13,7 +13,7 @@ from kilonova.core import clock
 from kilonova.sql.engine import Database
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import NETWORK, boot_bare
+from tests.support.resources import NETWORK, boot, boot_bare, delete
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}
@@ -33,7 +33,7 @@ def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningClo
 
 
 def move_to_down_cell(cloud: RunningCloud, server: str) -> None:
-    """Move a server to a cell whose database refuses connections."""
+    """Move a server to a cell whose database cannot be opened."""
     values = {"uuid": CELL, "server": server, "now": str(clock.utcnow())}
     for name, statement in ("api", _ADD_CELL), ("api", _MOVE), ("cell1", _HIDE):
         database = Database(f"sqlite:///{cloud.directory}/databases/{name}.db")
@@ -45,7 +45,7 @@ def move_to_down_cell(cloud: RunningCloud, server: str) -> None:
 
 _ADD_CELL = sa.text(
     "INSERT INTO cell_mappings (uuid, name, transport_url, database_connection, disabled, created_at) "
-    "VALUES (:uuid, 'far', 'none:///', 'postgresql://nobody@127.0.0.1:1/none', false, :now)"
+    "VALUES (:uuid, 'far', 'none:///', 'sqlite:////dev/null/none.db', false, :now)"
 )
 _MOVE = sa.text("UPDATE instance_mappings SET cell_uuid = :uuid WHERE instance_uuid = :server")
 _HIDE = sa.text("UPDATE instances SET hidden = true WHERE uuid = :server")
@@ -121,7 +121,7 @@ def test_the_rest_of_the_cloud_works(found: tuple[RunningCloud, str, str]) -> No
         "/os-server-groups", "/os-simple-tenant-usage",
     ):  # fmt: skip
         admin.get(path)
-    assert boot_bare(cloud.demo.at("2.96"), name="new")["status"] == "ACTIVE"
+    delete(cloud.demo, boot(cloud.demo.at("2.96"), name="new")["id"])
 
 
 def test_a_deployment_can_refuse_lists_that_lack_servers(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from kilonova.core import json
 from kilonova.http.server.settings import ServerSettings
 from kilonova.metadata import settings
 from kilonova.metadata.settings import MetadataSettings
-from tests.unit.http.raw_http import listening
+from tests.support.fake_port import serve_app
 
 
 @dataclass
@@ -45,7 +45,7 @@ def serving(**values: Any) -> Iterator[VendorService]:
     """Run a fake vendor data service for the duration of the context."""
     made = VendorService(**values)
     made.open.set()
-    with listening(made, ServerSettings(workers=8)) as made.port:
+    with serve_app(made, ServerSettings(workers=8)) as made.port:
         yield made
 
 

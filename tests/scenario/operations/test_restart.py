@@ -22,6 +22,7 @@ from tests.support.resources import (
     wait_for_volume_status,
 )
 
+pytestmark = pytest.mark.slow(sample=5)
 VERSION = "2.96"
 
 
@@ -75,7 +76,7 @@ def without_links(value: Any) -> Any:
     return value
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lives(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[dict[str, Any]]:
     """The state seen before a restart, and the restarted cloud, which runs on another port."""
     directory = tmp_path_factory.mktemp("restart") / "state"

@@ -25,6 +25,7 @@ from kilonova.core.numa.topology import (
     Pages,
 )
 
+pytestmark = pytest.mark.slow(sample=4)
 MIB = 1024
 
 

@@ -24,7 +24,7 @@ from tests.databases import DatabasePool
 from tests.query_cost import ReadMeter, analyse
 from tests.unit.db.sample_rows import server
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow
 SERVERS: Final = 10_000
 START: Final = datetime(2026, 1, 1)
 PAGE: Final = 20

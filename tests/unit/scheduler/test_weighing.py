@@ -19,6 +19,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.weighing import Ranking, normalise, sort_by_score
 from tests.scheduler.host_states import SMALL, aggregate, request, state
 
+pytestmark = pytest.mark.slow(sample=4)
 WEIGHERS = registry.load_enabled_weighers(SchedulerSettings())
 NONE = math.nan
 finite = st.floats(-1e9, 1e9, allow_nan=False)

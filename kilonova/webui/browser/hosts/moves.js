@@ -37,7 +37,9 @@ function Server({ server: { server, name, status, source, destination, priority,
       <a href="#/servers/${server}">${name || server}</a>
       <span class="route">${route}</span>
       ${withStatus && html`<span class="badge ${STATUSES[status]}">${status}</span>`}
-      <small class="muted">${withCode([...(status === "stays" ? [] : plan), more.reason, gone].filter(Boolean).join(" "))}</small>
+      <small class="muted">${withCode(
+        [...(status === "stays" ? [] : plan), more.reason, gone].filter(Boolean).join(" "),
+      )}</small>
     </li>`;
 }
 

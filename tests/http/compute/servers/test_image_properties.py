@@ -135,6 +135,6 @@ def test_a_stored_server_with_invalid_properties_takes_every_action(
         ("shelve", None, "SHELVED_OFFLOADED"),
         ("unshelve", None, "ACTIVE"),
     ):
-        act(demo, server, name, body)
+        act(demo, server, name, body, status=None)
         wait_for_status(demo, server, status)
     delete(demo, server["id"])

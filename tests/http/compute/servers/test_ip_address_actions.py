@@ -27,7 +27,7 @@ def network(demo: ComputeClient) -> str:
     return str(demo.get("/networks?name=private", service=NET)["networks"][0]["id"])
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def servers(demo: ComputeClient, network: str) -> Iterator[list[str]]:
     """Two servers on the network `private`."""
     made = [boot_bare(demo, networks=[{"uuid": network}])["id"] for _ in range(2)]

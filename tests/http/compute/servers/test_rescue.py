@@ -31,13 +31,13 @@ def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
 
 
 def test_without_a_password_one_is_made(demo: ComputeClient, server: dict[str, Any]) -> None:
-    assert len(act(demo, server, "rescue")["adminPass"]) == 12
+    assert len(act(demo, server, "rescue", status=200)["adminPass"]) == 12
     wait_for_status(demo, server, "RESCUE")
 
 
 def test_a_rescued_server_can_be_deleted(demo: ComputeClient) -> None:
     server = boot_bare(demo)
-    act(demo, server, "rescue")
+    act(demo, server, "rescue", status=200)
     wait_for_status(demo, server, "RESCUE")
     delete(demo, server["id"])
 
