@@ -38,6 +38,7 @@ def floating(client: ComputeClient, **values: Any) -> dict[str, Any]:
     return made
 
 
+@pytest.mark.also_with_threads
 def test_a_floating_ip_shows_with_its_server_as_long_as_it_has_it(here: RunningCloud, demo: ComputeClient) -> None:
     server = boot(demo)["id"]
     (port,) = demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"]

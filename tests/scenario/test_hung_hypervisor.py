@@ -60,6 +60,7 @@ def list_recoveries(here):
     return here.admin.get("/ha", service=SERVICE)["ha"]["recoveries"]
 
 
+@pytest.mark.also_with_threads
 def test_a_hung_host_is_up_gets_no_servers_says_why_and_recovers(here, server, command):
     def read_metrics():
         return here.transport.send("GET", "http://127.0.0.1:8774/metrics", {}, None)[2].decode()

@@ -18,6 +18,7 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.slow(sample=3)
 
 
+@pytest.mark.also_with_threads
 def test_server_notifications_come_in_both_formats_with_the_requesting_user(tmp_path: Path) -> None:
     with start_cloud(tmp_path / "state", config=CONFIG) as here:
         demo = here.demo.at("2.96")

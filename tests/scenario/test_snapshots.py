@@ -51,6 +51,7 @@ def on_volumes(client: ComputeClient, **properties: str) -> Any:
     return boot_bare(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
 
 
+@pytest.mark.also_with_threads
 def test_a_snapshot_inherits_properties_and_has_the_disk(here: RunningCloud) -> None:
     demo = here.demo
     base = upload(demo, os_distro="debian", bittorrent="yes", img_signature="x")

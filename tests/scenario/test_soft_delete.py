@@ -33,6 +33,7 @@ def listed(client: ComputeClient, query: str) -> set[str]:
     return {row["id"] for row in client.get(f"/servers?{query}")["servers"]}
 
 
+@pytest.mark.also_with_threads
 def test_a_deleted_server_can_be_restored_with_all_it_had(here: RunningCloud) -> None:
     demo = here.demo
     server = boot(demo)["id"]

@@ -3,6 +3,8 @@
 import logging
 from dataclasses import replace
 
+import pytest
+
 from kilonova.core import clock
 from kilonova.embedded.identity import tokens
 from kilonova.workflows.steps import user_token
@@ -15,6 +17,7 @@ from tests.support.waiting import wait_until
 CONFIG = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = both\n"
 
 
+@pytest.mark.also_with_threads
 def test_tokens_that_expire_in_a_workflow_do_their_work_and_are_in_no_file_or_log(tmp_path, caplog, monkeypatch):
     caplog.set_level(logging.DEBUG)
     opened, open_token, assemble = set(), user_token.get, tokens.find

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.http.metadata.fake_vendor_service import serving
 from tests.support.cloud import start_cloud
 from tests.support.resources import boot_bare
 
 
+@pytest.mark.also_with_threads
 def test_a_failure_that_is_fatal_fails_the_creation_of_servers_with_a_config_drive(tmp_path: Path) -> None:
     with serving() as service:
         config = (

@@ -62,6 +62,7 @@ def root_volume(client: ComputeClient, server: dict[str, Any]) -> dict[str, Any]
     return shown
 
 
+@pytest.mark.also_with_threads
 def test_a_server_boots_from_a_volume_that_is_there(demo: ComputeClient) -> None:
     disk = volume(demo, imageRef=image(demo))
     assert wait_for_volume_status(demo, disk, "available")["bootable"] == "true"

@@ -23,9 +23,9 @@ def choose_port():
 
 
 @contextmanager
-def serve_app(app, settings=None):
+def serve_app(app, settings=None, **options):
     """Serve a WSGI application during the block, and provide its port: a real one in a test with threads."""
-    with serve(WsgiTransport(app), choose_port()) if is_stepping() else listening(app, settings) as port:
+    with serve(WsgiTransport(app), choose_port()) if is_stepping() else listening(app, settings, **options) as port:
         yield port
 
 

@@ -9,8 +9,8 @@ import time
 import traceback
 from collections import Counter
 
+import psycopg
 import pytest
-import sqlalchemy as sa
 
 from tests.support.stepping import is_stepped
 
@@ -37,13 +37,8 @@ def _guard(owner, name, action):
     setattr(owner, name, guarded)
 
 
-@sa.event.listens_for(sa.engine.Engine, "do_connect")
-def _check_connection(dialect, *_):
-    if dialect.name != "sqlite":  # drivers in C open their own sockets
-        _refuse("open a socket")
-
-
 _guard(socket.socket, "__init__", "open a socket")
+_guard(psycopg, "connect", "open a socket")  # in C
 _guard(subprocess.Popen, "__init__", "start a process")
 for _name in ("fork", "forkpty", "posix_spawn", "posix_spawnp", "system"):
     _guard(os, _name, "start a process")

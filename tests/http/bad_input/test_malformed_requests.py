@@ -19,7 +19,7 @@ def test_a_body_that_is_too_large_is_refused_before_the_token_is_looked_at(targe
     status, text, headers = send_request(demo, target, "POST", LISTS[target.name], b" " * 114_689, token="")
     assert status == 413
     assert headers["content-type"] == "application/json"
-    assert "too large" in text
+    assert "too large" in text["message"]
 
 
 @by_service

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from kilonova.core import ids
 from kilonova.virt.simulated.store import GuestStore
 from tests.support.cloud import start_cloud
 from tests.support.waiting import wait_until
 
 
+@pytest.mark.also_with_threads
 def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:
     with start_cloud(tmp_path / "state", hosts=3) as cloud:
         admin = cloud.admin.at("2.81")

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 
@@ -17,6 +19,12 @@ from tests.support.resources import NETWORK, boot, boot_bare, delete
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _refused_connections():
+    with mock.patch("psycopg.connect", side_effect=psycopg.OperationalError("connection failed: Connection refused")):
+        yield
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +41,7 @@ def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningClo
 
 
 def move_to_down_cell(cloud: RunningCloud, server: str) -> None:
-    """Move a server to a cell whose database cannot be opened."""
+    """Move a server to a cell whose database refuses connections."""
     values = {"uuid": CELL, "server": server, "now": str(clock.utcnow())}
     for name, statement in ("api", _ADD_CELL), ("api", _MOVE), ("cell1", _HIDE):
         database = Database(f"sqlite:///{cloud.directory}/databases/{name}.db")
@@ -45,7 +53,7 @@ def move_to_down_cell(cloud: RunningCloud, server: str) -> None:
 
 _ADD_CELL = sa.text(
     "INSERT INTO cell_mappings (uuid, name, transport_url, database_connection, disabled, created_at) "
-    "VALUES (:uuid, 'far', 'none:///', 'sqlite:////dev/null/none.db', false, :now)"
+    "VALUES (:uuid, 'far', 'none:///', 'postgresql://nobody@127.0.0.1:1/none', false, :now)"
 )
 _MOVE = sa.text("UPDATE instance_mappings SET cell_uuid = :uuid WHERE instance_uuid = :server")
 _HIDE = sa.text("UPDATE instances SET hidden = true WHERE uuid = :server")

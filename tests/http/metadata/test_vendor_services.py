@@ -73,6 +73,7 @@ def test_each_service_is_asked_about_the_server_once_while_its_data_are_cached(
     assert (len(two.asked), two.tokens, USER_DATA != b"") == (1, [None], True)
 
 
+@pytest.mark.integration
 def test_guests_do_not_wait_for_the_service_that_another_guest_waits_for(
     place: MetadataCloud, guest: Guest, tmp_path: Path
 ) -> None:

@@ -36,6 +36,7 @@ def _disk_full(*_: Any, **__: Any) -> None:
     raise OSError(errno.ENOSPC, "No space left on device")
 
 
+@pytest.mark.also_with_threads
 def test_a_reset_leaves_what_the_first_start_made_and_tokens_stay_valid(main: RunningCloud) -> None:
     def images() -> set[str]:
         return {one["id"] for one in main.demo.get("/images", service=IMAGE)["images"]}

@@ -12,6 +12,7 @@ from tests.support.cloud import start_cloud
 from tests.support.resources import boot, wait_for_status
 
 
+@pytest.mark.also_with_threads
 def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(
     tmp_path: Path, cloud_databases: CloudDatabases
 ) -> None:

@@ -50,6 +50,7 @@ def show(here, server):
     return shown["status"], shown[HOST]
 
 
+@pytest.mark.also_with_threads
 @pytest.mark.slow
 def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, command):
     root = {"boot_index": 0, "source_type": "volume", "destination_type": "volume"}

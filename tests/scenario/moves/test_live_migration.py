@@ -35,6 +35,7 @@ def in_progress(admin: ComputeClient, server: str, status: str) -> dict[str, Any
     return found
 
 
+@pytest.mark.also_with_threads
 def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: Path) -> None:
     config = f"{sent_notifications.CONFIG}[simulated]\nmigration_speed = 100000\ndirty_rate = 100000\n"
     with start_cloud(tmp_path / "state", config=config) as here:

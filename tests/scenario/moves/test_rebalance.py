@@ -35,6 +35,7 @@ def here(cloud: RunningCloud) -> Iterator[RunningCloud]:
     delete(cloud.admin, *(row["id"] for row in cloud.admin.get("/servers")["servers"]))
 
 
+@pytest.mark.also_with_threads
 def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Command) -> None:
     admin = here.admin.at("2.74")
     pinned = boot(admin, host=ONE, metadata={"kilonova:rebalance": "false"})["id"]
@@ -76,7 +77,8 @@ def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Comman
     wait_until(lambda: len(list_sent()) == 4)
     phases = (("rebalance.start", 0), ("rebalance.end", 2))
     assert list_sent() == [(event, goal, moved) for goal in ("spread", "pack") for event, moved in phases]
-    here.run("rebalance")
+    parts = here.cloud.app.main.current.cloud._parts  # `here.run` is only for stepped tests
+    next(part.tasks["rebalance"] for part in parts if "rebalance" in getattr(part, "tasks", ())).run()
     page = here.transport.send("GET", f"{BASE}/metrics", {}, None)[2].decode()
     assert {'kilonova_rebalance_moves{status="moved"} 2.0', "kilonova_rebalance_unfinished 0.0"} <= set(
         page.split("\n")

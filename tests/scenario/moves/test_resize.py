@@ -75,6 +75,7 @@ def test_a_resize_is_reverted_and_another_one_confirmed(tmp_path: Path, cloud_da
         wait_until(lambda: here.left() == NO_LEFTOVERS)
 
 
+@pytest.mark.also_with_threads
 def test_a_cold_migration_goes_to_the_named_host_from_2_56_on(here: RunningCloud) -> None:
     server = boot(here.admin.at("2.74"), host="sim-0001", networks="none")["id"]
     newer = here.admin.at("2.56")

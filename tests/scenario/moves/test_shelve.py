@@ -22,6 +22,7 @@ def images(here: RunningCloud) -> list[Any]:
     return list(here.demo.get("/images?name=s-shelved", service=IMAGE)["images"])
 
 
+@pytest.mark.also_with_threads
 def test_a_shelved_server_leaves_its_host_and_keeps_addresses_and_volumes(
     tmp_path: Path, cloud_databases: CloudDatabases
 ) -> None:

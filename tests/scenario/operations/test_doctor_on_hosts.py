@@ -82,6 +82,7 @@ def list_migrations(cloud):
     return sorted(cloud.admin.at("2.59").get("/os-migrations")["migrations"], key=lambda row: row["id"])
 
 
+@pytest.mark.also_with_threads
 def test_every_host_is_a_source_and_a_destination_of_both_kinds_of_migration(cloud, run, monkeypatch):
     moves, original = [], boot_test_actions.ServerActions.detach
 

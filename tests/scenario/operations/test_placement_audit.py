@@ -65,6 +65,7 @@ def put(here: RunningCloud, consumer: str, allocations: dict[str, Any], generati
     )
 
 
+@pytest.mark.also_with_threads
 def test_allocations_taken_away_and_orphans_are_found_and_healed(here: RunningCloud, command: Command) -> None:
     demo = here.demo.at("2.96")
     bare, well = boot(demo, name="bare"), boot(demo, name="well")

@@ -87,6 +87,7 @@ def lives(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDataba
         yield {"made": made, "before": before, "token": token, "lines": lines, "here": second}
 
 
+@pytest.mark.also_with_threads
 def test_everything_is_as_it_was(lives: dict[str, Any]) -> None:
     now = collect_visible_state(lives["here"])
     for what, before in lives["before"].items():

@@ -60,6 +60,7 @@ def changed_column(here, table, where, column, value):
         connection.execute(table.update().where(where).values({column: sa.bindparam("v")}), {"v": before})
 
 
+@pytest.mark.also_with_threads
 def test_a_healthy_cloud_has_no_problems_and_is_ready(here, command):
     status = read_status(command)
     assert [status[key] for key in ("problems", "notes", "hosts", "workflows", "findings")] == [[]] * 5

@@ -50,6 +50,7 @@ def card(here: RunningCloud, host: str) -> str:
     return uuid
 
 
+@pytest.mark.also_with_threads
 def test_a_server_holds_its_device_until_it_is_deleted_and_another_finds_none(
     here: RunningCloud, cyborg: Cyborg
 ) -> None:

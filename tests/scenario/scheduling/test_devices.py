@@ -70,6 +70,7 @@ def assert_no_host(client, **values):
     delete(client, server)
 
 
+@pytest.mark.also_with_threads
 def test_gpus_and_models_of_encryption_are_child_providers_with_the_names_of_nova(here):
     assert describe_children(here) == {
         "pci_0000_80_00_0": ({"VGPU": 2}, ["OWNER_NOVA"]),

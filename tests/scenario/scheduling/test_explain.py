@@ -44,6 +44,7 @@ def host_of(here: RunningCloud, server: str) -> str:
     return str(here.admin.get(f"/servers/{server}")["server"]["OS-EXT-SRV-ATTR:host"])
 
 
+@pytest.mark.also_with_threads
 def test_a_scheduling_decision_is_explained_stage_by_stage(here: RunningCloud, command: Command) -> None:
     server = boot(here.demo.at("2.37"), networks="none")["id"]
     host = host_of(here, server)

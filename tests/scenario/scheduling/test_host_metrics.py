@@ -39,6 +39,7 @@ def here(tmp_path, cloud_databases: CloudDatabases, monkeypatch) -> Iterator[Run
         yield made
 
 
+@pytest.mark.also_with_threads
 def test_servers_go_to_the_host_with_the_least_load_which_follows_running_guests(here, command: Command) -> None:
     def would_choose(host: str) -> bool:
         return f"would choose {host}" in command("simulate", "--flavor", "m1.tiny")[1]

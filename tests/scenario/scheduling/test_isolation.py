@@ -50,6 +50,7 @@ def project(here: RunningCloud, **attributes: Any) -> None:
     here.admin.ok("PATCH", path, {"project": attributes}, service="/identity/v3", status=200)
 
 
+@pytest.mark.also_with_threads
 def test_a_restricted_project_lands_in_its_zones_and_is_offered_no_others(here: RunningCloud) -> None:
     project(here, compute_zones="west")
     server = create(here.demo)

@@ -60,6 +60,7 @@ def ended(client: ComputeClient, server: str) -> dict[str, Any]:
     return shown
 
 
+@pytest.mark.also_with_threads
 def test_pinned_servers_fill_the_dedicated_cpus_and_no_cpu_is_given_twice(here: RunningCloud) -> None:
     demo, admin = here.demo.at(VERSION), here.admin.at(VERSION)
     made = fill(demo, flavor(here, "pinned", 4, hw_cpu_policy="dedicated"))

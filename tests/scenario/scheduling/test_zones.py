@@ -47,6 +47,7 @@ def set_status(here: RunningCloud, host: str, status: str) -> None:
     admin.ok("PUT", f"/os-services/{row['id']}", {"status": status} | reason)
 
 
+@pytest.mark.also_with_threads
 def test_a_zone_of_an_aggregate_is_where_its_servers_go(here: RunningCloud, hosts: list[str]) -> None:
     admin, demo = here.admin.at(VERSION), here.demo.at(VERSION)
     body = {"aggregate": {"name": "east", "availability_zone": "east"}}

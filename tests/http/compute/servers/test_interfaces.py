@@ -36,6 +36,7 @@ def macs(admin: ComputeClient, server: dict[str, Any]) -> set[str]:
     return {nic["mac_address"] for nic in found}
 
 
+@pytest.mark.also_with_threads
 def test_a_port_is_made_on_a_network_and_deleted_with_the_interface(
     demo: ComputeClient, admin: ComputeClient, server: dict[str, Any], private: str
 ) -> None:

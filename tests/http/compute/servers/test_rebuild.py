@@ -34,6 +34,7 @@ def other(demo: ComputeClient) -> Iterator[str]:
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
 
+@pytest.mark.also_with_threads
 def test_a_server_gets_a_new_root_disk_from_another_image(
     demo: ComputeClient, server: dict[str, Any], other: str
 ) -> None:

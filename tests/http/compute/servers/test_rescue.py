@@ -11,6 +11,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import IMAGE, act, boot_bare, delete, wait_for_status
 
 
+@pytest.mark.also_with_threads
 @pytest.mark.parametrize("first", [None, "os-stop"])
 def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
     demo: ComputeClient, server: dict[str, Any], first: str | None

@@ -73,6 +73,7 @@ def status_of(client: ComputeClient, server: str, data: str) -> str:
     return str(client.get(f"{server}/shares/{data}")["share"]["status"])
 
 
+@pytest.mark.also_with_threads
 def test_a_share_is_mounted_while_its_server_runs(
     member: ComputeClient, manila: Manila, server: str, data: str
 ) -> None:

@@ -29,6 +29,7 @@ def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
     demo.ok("DELETE", f"/volumes/{made}", **VOLUME)
 
 
+@pytest.mark.also_with_threads
 def test_a_volume_in_use_migrates_to_another_pool(
     admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], volume: str
 ) -> None:
