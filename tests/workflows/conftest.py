@@ -13,6 +13,7 @@ from kilonova.core import ids
 from tests.support.seeds import RANDOM
 from tests.workflows.cloud import Cloud, new_cloud
 from tests.workflows.scenario_runner import ScenarioRunner
+from tests.workflows.scenarios import volume
 from tests.workflows.temp_folders import create_fast_temp_folder
 
 
@@ -50,3 +51,10 @@ def walk() -> Iterator[ScenarioRunner]:
     yield ScenarioRunner(cloud)
     cloud.close()
     shutil.rmtree(folder, ignore_errors=True)
+
+
+@pytest.fixture
+def disk(cloud: Cloud) -> str:
+    made = volume(cloud)
+    cloud.own_volumes = frozenset((made,))
+    return made

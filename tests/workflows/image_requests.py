@@ -7,7 +7,7 @@ from kilonova.compute.servers.lookup import find
 from kilonova.compute.servers.storage import volume_backed_snapshot
 from kilonova.core.context import preserved
 from tests.workflows.cloud import Cloud
-from tests.workflows.scenarios import _request
+from tests.workflows.scenarios import _request, call_use_case
 
 
 def create_image(cloud: Cloud, server: str) -> str:
@@ -22,7 +22,5 @@ def create_image(cloud: Cloud, server: str) -> str:
 
 def create_backup(cloud: Cloud, server: str) -> str:
     """Ask for a backup that replaces the one before."""
-    with preserved():
-        ctx = _request(cloud)
-        snapshot.back_up(cloud.api, ctx, find(cloud.api, ctx, server), "backup", {}, "daily", 1)
+    call_use_case(cloud, server, snapshot.back_up, "backup", {}, "daily", 1)
     return server

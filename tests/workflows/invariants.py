@@ -51,6 +51,11 @@ def get_live_servers(cloud: Cloud) -> dict[str, tuple[str, Server]]:
     return found
 
 
+def get_server(cloud: Cloud, uuid: str) -> Server:
+    """Return a server that is not deleted."""
+    return get_live_servers(cloud)[uuid][1]
+
+
 def _rows(cloud: Cloud, name: str, statement: Any) -> list[Any]:
     with cloud.files[name].read() as c:
         return list(c.execute(statement))

@@ -11,16 +11,14 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core.context import preserved, service_context
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.cloud import Cloud
-from tests.workflows.scenarios import _request, booted
+from tests.workflows.scenarios import _request, booted, call_use_case
 
 HOST = "sim-0001"
 
 
 def migrate_live(cloud: Cloud, server: str, host: str | None = None, **how: Any) -> str:
     """Ask for a live migration, in a request of its own. Returns the server."""
-    with preserved():
-        ctx = _request(cloud)
-        live_migration.start(cloud.api, ctx, find(cloud.api, ctx, server), host, **how)
+    call_use_case(cloud, server, live_migration.start, host, **how)
     return server
 
 

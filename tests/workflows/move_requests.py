@@ -12,15 +12,13 @@ from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers import resize as resizing
 from kilonova.compute.servers import shelve as shelving
 from kilonova.compute.servers.action_start import start_action
-from kilonova.compute.servers.lookup import find
 from kilonova.compute.servers.migration_setup import ChangeCell
-from kilonova.core.context import preserved
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import build_requests, cross_cell_copy
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers
-from tests.workflows.scenarios import _request, booted, from_volume, guaranteed_port, server_group
+from tests.workflows.scenarios import booted, call_use_case, from_volume, guaranteed_port, server_group
 
 TINY = "1"
 
@@ -29,9 +27,7 @@ def build_requester(use_case: Callable[..., object], *arguments: Any, **named: A
     """Return a function that calls `use_case(api, ctx, found, …)` for a server in a new request context."""
 
     def ask(cloud: Cloud, server: str) -> str:
-        with preserved():
-            ctx = _request(cloud)
-            use_case(cloud.api, ctx, find(cloud.api, ctx, server), *arguments, **named)
+        call_use_case(cloud, server, use_case, *arguments, **named)
         return server
 
     return ask

@@ -88,16 +88,12 @@ def soft_delete(cloud: Cloud, uuid: str) -> None:
 
 def restore(cloud: Cloud, uuid: str) -> None:
     """Ask for a soft-deleted server to be restored, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        start_restore(cloud.api, ctx, find(cloud.api, ctx, uuid))
+    call_use_case(cloud, uuid, start_restore)
 
 
 def request_action(cloud: Cloud, uuid: str, action: str) -> None:
     """Request a server action, given by its name in the action table, in a new request context."""
-    with preserved():
-        ctx = _request(cloud)
-        start_action(cloud.api, ctx, find(cloud.api, ctx, uuid), action)
+    call_use_case(cloud, uuid, start_action, action)
 
 
 def report_event(cloud: Cloud, name: str, server: str, tag: str) -> None:
@@ -108,48 +104,38 @@ def report_event(cloud: Cloud, name: str, server: str, tag: str) -> None:
 
 def rescue(cloud: Cloud, uuid: str) -> None:
     """Ask for a rescue from the server's own image, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        start_rescue(cloud.api, ctx, find(cloud.api, ctx, uuid), None, None, volume_backed_allowed=False)
+    call_use_case(cloud, uuid, start_rescue, None, None, volume_backed_allowed=False)
 
 
 def rebuild(cloud: Cloud, uuid: str) -> None:
     """Ask for a new root disk from another image, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        asked = {"imageRef": cloud.images.list_images(visibility="public")[1]["id"], "name": "rebuilt"}
-        start_rebuild(cloud.api, ctx, find(cloud.api, ctx, uuid), asked, reimage_allowed=True)
+    asked = {"imageRef": cloud.images.list_images(visibility="public")[1]["id"], "name": "rebuilt"}
+    call_use_case(cloud, uuid, start_rebuild, asked, reimage_allowed=True)
 
 
 def change_password(cloud: Cloud, uuid: str) -> None:
     """Ask for another password of the guest's administrator, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        change_guest_password(cloud.api, ctx, find(cloud.api, ctx, uuid), "a new one")
+    call_use_case(cloud, uuid, change_guest_password, "a new one")
 
 
 def attach(cloud: Cloud, uuid: str, volume_id: str) -> None:
     """Ask for a volume to be attached, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        volume_attachments.attach(
-            cloud.api,
-            ctx,
-            find(cloud.api, ctx, uuid),
-            volume_id,
-            device=None,
-            tag=None,
-            delete_on_termination=False,
-            multiattach=True,
-            shelved_allowed=True,
-        )
+    call_use_case(
+        cloud,
+        uuid,
+        volume_attachments.attach,
+        volume_id,
+        device=None,
+        tag=None,
+        delete_on_termination=False,
+        multiattach=True,
+        shelved_allowed=True,
+    )
 
 
 def detach(cloud: Cloud, uuid: str, volume_id: str) -> None:
     """Ask for a volume to be detached, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        volume_attachments.detach(cloud.api, ctx, find(cloud.api, ctx, uuid), volume_id, shelved_allowed=True)
+    call_use_case(cloud, uuid, volume_attachments.detach, volume_id, shelved_allowed=True)
 
 
 def take_snapshot(cloud: Cloud, volume_id: str) -> None:
@@ -161,10 +147,8 @@ def take_snapshot(cloud: Cloud, volume_id: str) -> None:
 
 def attach_interface(cloud: Cloud, uuid: str, port_id: str | None = None) -> None:
     """Ask for an interface with a port, or with a new one on the only network, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        wanted = interfaces.InterfaceRequest(port=port_id)
-        interfaces.attach(cloud.api, ctx, find(cloud.api, ctx, uuid), wanted, may_attach_external=False)
+    wanted = interfaces.InterfaceRequest(port=port_id)
+    call_use_case(cloud, uuid, interfaces.attach, wanted, may_attach_external=False)
 
 
 def detach_interface(cloud: Cloud, uuid: str) -> None:
@@ -178,16 +162,19 @@ def detach_interface(cloud: Cloud, uuid: str) -> None:
 
 def attach_share(cloud: Cloud, uuid: str, share: str) -> None:
     """Ask for a share to be attached, in a request of its own."""
-    with preserved():
-        ctx = _request(cloud)
-        shares.attach(cloud.api, ctx, find(cloud.api, ctx, uuid), share, None)
+    call_use_case(cloud, uuid, shares.attach, share, None)
 
 
 def detach_share(cloud: Cloud, uuid: str, share: str) -> None:
     """Ask for a share to be detached, in a request of its own."""
+    call_use_case(cloud, uuid, shares.detach, share)
+
+
+def call_use_case(cloud: Cloud, uuid: str, use_case: Callable[..., object], *arguments: Any, **named: Any) -> None:
+    """Call `use_case(api, ctx, found, …)` for a server, in a request of its own."""
     with preserved():
         ctx = _request(cloud)
-        shares.detach(cloud.api, ctx, find(cloud.api, ctx, uuid), share)
+        use_case(cloud.api, ctx, find(cloud.api, ctx, uuid), *arguments, **named)
 
 
 def _request(cloud: Cloud) -> Context:
@@ -428,3 +415,15 @@ def run_with_interruptions(
                 break
             told += 1
     return told
+
+
+def run_for(cloud: Cloud, seconds: float) -> None:
+    """Run the cloud until this many seconds have passed."""
+    until = cloud.clock.seconds + seconds
+    cloud.run(until=lambda: cloud.clock.seconds > until)
+
+
+def skip_time(cloud: Cloud, seconds: float) -> None:
+    """Move the clock at once, and do the work that is due then."""
+    cloud.clock.seconds += seconds
+    cloud.work()

@@ -10,31 +10,19 @@ from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, GuestChanged
 from kilonova.bus.guest import GuestSpec
 from kilonova.conductor.guest_power_events import sync_power_state
 from kilonova.core import states
-from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import ATTACHMENTS
 from kilonova.virt.driver import GuestState, GuestUnharmed, HypervisorUnreachable
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, attachments, get_live_servers
-from tests.workflows.scenarios import attach, booted, request_action, volume
+from tests.workflows.invariants import assert_stable, attachments, get_server
+from tests.workflows.scenarios import attach, booted, request_action
 
 pytestmark = pytest.mark.slow(sample=3)
 
 
-@pytest.fixture
-def disk(cloud: Cloud) -> str:
-    made = volume(cloud)
-    cloud.own_volumes = frozenset((made,))
-    return made
-
-
-def server_of(cloud: Cloud, uuid: str) -> Server:
-    return get_live_servers(cloud)[uuid][1]
-
-
 def spec_of(cloud: Cloud, uuid: str) -> GuestSpec:
     """The guest as its hypervisor has it."""
-    found = cloud.driver._store.get(str(server_of(cloud, uuid).host), uuid)
+    found = cloud.driver._store.get(str(get_server(cloud, uuid).host), uuid)
     assert found is not None
     return found.spec
 
@@ -45,7 +33,7 @@ def test_the_host_provides_its_own_volume_connector(cloud: Cloud, disk: str) -> 
     cloud.run()
     with cloud.files["volumes"].read() as connection:
         (connector,) = connection.execute(sa.select(ATTACHMENTS.c.connector)).scalars()
-    host = cloud.driver.connector(str(server_of(cloud, uuid).host))
+    host = cloud.driver.connector(str(get_server(cloud, uuid).host))
     assert connector == {**host, "mountpoint": "/dev/vdb"}
 
 
@@ -67,7 +55,7 @@ def test_an_attachment_to_an_unreachable_host_leaves_the_volume_free(cloud: Clou
     attach(cloud, uuid, disk)
     cloud.run()
     assert attachments(cloud) == {}
-    assert server_of(cloud, uuid).vm_state == states.ACTIVE
+    assert get_server(cloud, uuid).vm_state == states.ACTIVE
 
 
 @pytest.mark.parametrize("action", ["reboot-hard", "os-start"])
@@ -95,7 +83,7 @@ def test_a_refusal_that_leaves_the_guest_unharmed_keeps_the_servers_state(
     monkeypatch.setattr(cloud.driver, "power", refuse)
     request_action(cloud, uuid, "suspend")
     cloud.run()
-    server = server_of(cloud, uuid)
+    server = get_server(cloud, uuid)
     assert (server.vm_state, server.task_state) == (state, None)
     assert servers.get_faults(cloud.files["cell1"], [uuid])
 
@@ -111,7 +99,7 @@ def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: C
 
 def changes_of(cloud: Cloud, uuid: str) -> PowerStateReporter:
     """Return an agent's power state reporter with a pending report that the guest is shut down."""
-    host, changes = str(server_of(cloud, uuid).host), PowerStateReporter(cloud.api.bus, cloud.driver, lambda: None)
+    host, changes = str(get_server(cloud, uuid).host), PowerStateReporter(cloud.api.bus, cloud.driver, lambda: None)
     changes.on_change(host, GuestState(uuid, "", states.SHUTDOWN), "shut down by the guest")
     return changes
 
@@ -119,13 +107,13 @@ def changes_of(cloud: Cloud, uuid: str) -> PowerStateReporter:
 def test_a_server_follows_its_guest_as_soon_as_nothing_is_being_done_to_it(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     request_action(cloud, uuid, "pause")
-    cloud.driver.power(str(server_of(cloud, uuid).host), uuid, "shutdown", 0)
+    cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
     changes = changes_of(cloud, uuid)
     assert changes.send() is not None
     cloud.run()
-    assert server_of(cloud, uuid).vm_state == states.ACTIVE
+    assert get_server(cloud, uuid).vm_state == states.ACTIVE
     assert changes.send() is None
-    assert server_of(cloud, uuid).vm_state == states.STOPPED
+    assert get_server(cloud, uuid).vm_state == states.STOPPED
 
 
 def test_a_change_is_reported_when_the_hypervisor_is_reachable_again(
@@ -135,31 +123,31 @@ def test_a_change_is_reported_when_the_hypervisor_is_reachable_again(
         raise HypervisorUnreachable
 
     (uuid,) = booted(cloud)
-    cloud.driver.power(str(server_of(cloud, uuid).host), uuid, "shutdown", 0)
+    cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
     changes = changes_of(cloud, uuid)
     with monkeypatch.context() as patched:
         patched.setattr(cloud.driver, "guest", silent)
         assert changes.send() is not None
     assert changes.send() is None
-    assert server_of(cloud, uuid).vm_state == states.STOPPED
+    assert get_server(cloud, uuid).vm_state == states.STOPPED
 
 
 def test_a_late_report_does_not_overwrite_a_newer_state(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    before, changes = server_of(cloud, uuid), changes_of(cloud, uuid)
+    before, changes = get_server(cloud, uuid), changes_of(cloud, uuid)
     request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     sync_power_state(
         cloud.files["cell1"], GuestChanged(uuid, str(before.host), states.SHUTDOWN, version=before.version)
     )
     assert changes.send() is None
-    assert server_of(cloud, uuid).vm_state == states.ACTIVE
+    assert get_server(cloud, uuid).vm_state == states.ACTIVE
 
 
 def test_a_server_follows_neither_a_guest_elsewhere_nor_one_that_is_to_be_resumed(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    server = server_of(cloud, uuid)
+    server = get_server(cloud, uuid)
     for host, reason in (("elsewhere", "crashed"), (str(server.host), CHANGED_WHILE_AGENT_DOWN)):
         told = GuestChanged(uuid, host, states.SHUTDOWN, reason, server.version)
         assert sync_power_state(cloud.files["cell1"], told, resume=lambda _server: True).settled
-    assert server_of(cloud, uuid).vm_state == states.ACTIVE
+    assert get_server(cloud, uuid).vm_state == states.ACTIVE

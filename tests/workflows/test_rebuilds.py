@@ -5,13 +5,11 @@ from __future__ import annotations
 import pytest
 
 from kilonova.compute.servers import rebuild as rebuilding
-from kilonova.compute.servers.lookup import find
 from kilonova.core import ids, states
-from kilonova.core.context import preserved
 from kilonova.db.queries import servers
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable
-from tests.workflows.scenarios import _request, booted, rebuild
+from tests.workflows.scenarios import booted, call_use_case, rebuild
 from tests.workflows.workflow_scenarios import server_on_a_volume
 
 pytestmark = pytest.mark.slow(sample=2)
@@ -38,9 +36,7 @@ def _root(cloud, server):
 
 def _rebuild_with_its_image(cloud, server, *, reimage_allowed):
     asked = {"imageRef": _root(cloud, server)["volume_image_metadata"]["image_id"]}
-    with preserved():
-        ctx = _request(cloud)
-        rebuilding.rebuild(cloud.api, ctx, find(cloud.api, ctx, server), asked, reimage_allowed=reimage_allowed)
+    call_use_case(cloud, server, rebuilding.rebuild, asked, reimage_allowed=reimage_allowed)
 
 
 @pytest.mark.parametrize("reimage_allowed", [True, False])

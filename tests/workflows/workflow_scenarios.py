@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from kilonova.bus.notifications import Notifications
@@ -127,30 +128,6 @@ def _create_accelerated(cloud: Cloud, _server: str) -> str:
     return boot(cloud, flavor_ref="fpga", networks="none")[0]
 
 
-def _delete(cloud: Cloud, server: str) -> None:
-    remove(cloud, server)
-
-
-def _soft_delete(cloud: Cloud, server: str) -> str:
-    soft_delete(cloud, server)
-    return server
-
-
-def _restore(cloud: Cloud, server: str) -> str:
-    restore(cloud, server)
-    return server
-
-
-def _rescue(cloud: Cloud, server: str) -> str:
-    rescue(cloud, server)
-    return server
-
-
-def _rebuild(cloud: Cloud, server: str) -> str:
-    rebuild(cloud, server)
-    return server
-
-
 def server_on_a_volume(cloud: Cloud) -> str:
     """An ACTIVE server whose root disk is a volume."""
     image = cloud.images.list_images(visibility="public")[0]["id"]
@@ -169,54 +146,36 @@ def _server_with_a_backup(cloud: Cloud) -> str:
     return create_backup(cloud, active_server(cloud))
 
 
-def _change_password(cloud: Cloud, server: str) -> str:
-    change_password(cloud, server)
-    return server
-
-
-def _attach(cloud: Cloud, server: str) -> str:
+def _attach(cloud: Cloud, server: str) -> None:
     attach(cloud, server, _free_volume(cloud))
-    return server
 
 
-def _detach(cloud: Cloud, server: str) -> str:
+def _detach(cloud: Cloud, server: str) -> None:
     detach(cloud, server, _free_volume(cloud))
-    return server
 
 
-def _extend(cloud: Cloud, server: str) -> str:
+def _extend(cloud: Cloud, server: str) -> None:
     cloud.volumes.action(None, _free_volume(cloud), "os-extend", {"new_size": 2})
-    return server
 
 
-def _migrate_volume(cloud: Cloud, server: str) -> str:
+def _migrate_volume(cloud: Cloud, server: str) -> None:
     cloud.volumes.action(None, _free_volume(cloud), "os-migrate_volume", {"host": POOLS[1]})
-    return server
 
 
-def _switched_off(cloud: Cloud, server: str) -> str:
+def _switched_off(cloud: Cloud, server: str) -> None:
     report_event(cloud, "power-update", server, "POWER_OFF")
-    return server
 
 
-def _switched_on(cloud: Cloud, server: str) -> str:
+def _switched_on(cloud: Cloud, server: str) -> None:
     report_event(cloud, "power-update", server, "POWER_ON")
-    return server
 
 
-def _take_snapshot(cloud: Cloud, server: str) -> str:
+def _take_snapshot(cloud: Cloud, server: str) -> None:
     take_snapshot(cloud, _free_volume(cloud))
-    return server
 
 
-def _attach_interface(cloud: Cloud, server: str) -> str:
-    attach_interface(cloud, server)
-    return server
-
-
-def _attach_port(cloud: Cloud, server: str) -> str:
+def _attach_port(cloud: Cloud, server: str) -> None:
     attach_interface(cloud, server, port(cloud))
-    return server
 
 
 def _server_and_guaranteed_port(cloud: Cloud) -> str:
@@ -224,40 +183,22 @@ def _server_and_guaranteed_port(cloud: Cloud) -> str:
     return active_server(cloud)
 
 
-def _attach_guaranteed_port(cloud: Cloud, server: str) -> str:
+def _attach_guaranteed_port(cloud: Cloud, server: str) -> None:
     (needy,) = (port["id"] for port in cloud.network.list_ports() if port["resource_request"])
     attach_interface(cloud, server, needy)
-    return server
 
 
-def _detach_interface(cloud: Cloud, server: str) -> str:
-    detach_interface(cloud, server)
-    return server
-
-
-def _attach_share(cloud: Cloud, server: str) -> str:
+def _attach_share(cloud: Cloud, server: str) -> None:
     attach_share(cloud, server, _share(cloud))
-    return server
 
 
-def _detach_share(cloud: Cloud, server: str) -> str:
+def _detach_share(cloud: Cloud, server: str) -> None:
     detach_share(cloud, server, _share(cloud))
-    return server
 
 
 def _share(cloud: Cloud) -> str:
     cloud.manila.shares = cloud.manila.shares or [share()]
     return str(cloud.manila.shares[0]["id"])
-
-
-def _start(cloud: Cloud, server: str) -> str:
-    request_action(cloud, server, "os-start")
-    return server
-
-
-def _stop(cloud: Cloud, server: str) -> str:
-    request_action(cloud, server, "os-stop")
-    return server
 
 
 def _free_volume(cloud: Cloud) -> str:
@@ -315,12 +256,12 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
         "create without a host", states.ERROR, prepare=_no_server, start=_create_without_host, workflows=("boot",),
     ),
     Scenario("build_with_accelerators", states.ACTIVE, prepare=_accelerators, start=_create_accelerated, fails=_ERROR),
-    Scenario("delete", None, start=_delete, again=True),
-    Scenario("delete without a host", None, prepare=_no_server, after=("create without a host",), start=_delete,
+    Scenario("delete", None, start=remove, again=True),
+    Scenario("delete without a host", None, prepare=_no_server, after=("create without a host",), start=remove,
           again=True, workflows=("delete",)),
-    Scenario("soft-delete", states.SOFT_DELETED, start=_soft_delete),
-    Scenario("restore", states.ACTIVE, after=("soft-delete",), start=_restore),
-    Scenario("delete what could be restored", None, after=("soft-delete",), start=_delete, again=True,
+    Scenario("soft-delete", states.SOFT_DELETED, start=soft_delete),
+    Scenario("restore", states.ACTIVE, after=("soft-delete",), start=restore),
+    Scenario("delete what could be restored", None, after=("soft-delete",), start=remove, again=True,
           workflows=("delete",)),
     Scenario("os-stop", states.STOPPED),
     Scenario("os-start", states.ACTIVE, after=("os-stop",)),
@@ -332,12 +273,12 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("unpause", states.ACTIVE, after=("pause",)),
     Scenario("suspend", states.SUSPENDED, fails=_ERROR),
     Scenario("resume", states.ACTIVE, after=("suspend",), fails=_ERROR),
-    Scenario("rescue", states.RESCUED, start=_rescue, fails=_ERROR),
+    Scenario("rescue", states.RESCUED, start=rescue, fails=_ERROR),
     Scenario("unrescue", states.ACTIVE, after=("rescue",), fails=_ERROR),
-    Scenario("rebuild", states.ACTIVE, start=_rebuild, fails=_ERROR),
-    Scenario("rebuild a stopped server", states.STOPPED, after=("os-stop",), start=_rebuild, fails=_ERROR,
+    Scenario("rebuild", states.ACTIVE, start=rebuild, fails=_ERROR),
+    Scenario("rebuild a stopped server", states.STOPPED, after=("os-stop",), start=rebuild, fails=_ERROR,
           workflows=("rebuild",)),
-    Scenario("rebuild-volume", states.ACTIVE, prepare=server_on_a_volume, start=_rebuild, fails=_ERROR),
+    Scenario("rebuild-volume", states.ACTIVE, prepare=server_on_a_volume, start=rebuild, fails=_ERROR),
     Scenario("createImage", states.ACTIVE, start=create_image),
     Scenario("createImage-volumes", states.ACTIVE, prepare=server_on_a_volume, start=create_image),
     Scenario("createBackup", states.ACTIVE, prepare=_server_with_a_backup, start=create_backup),
@@ -346,27 +287,27 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
         "move_batch", None, prepare=live_migration_scenarios.disabled_host,
         start=live_migration_scenarios.drain_disabled_host,
     ),
-    Scenario("changePassword", states.ACTIVE, start=_change_password),
+    Scenario("changePassword", states.ACTIVE, start=change_password),
     Scenario("trigger_crash_dump", states.ACTIVE),
     Scenario("attach-volume", states.ACTIVE, start=_attach),
     Scenario("detach-volume", states.ACTIVE, after=("attach-volume",), start=_detach),
     Scenario("extend-volume", states.ACTIVE, after=("attach-volume",), start=_extend),
     Scenario("swap-volume", states.ACTIVE, after=("attach-volume",), start=_migrate_volume),
     Scenario("assisted_snapshot", states.ACTIVE, after=("attach-volume",), start=_take_snapshot),
-    Scenario("attach-interface", states.ACTIVE, start=_attach_interface),
+    Scenario("attach-interface", states.ACTIVE, start=attach_interface),
     Scenario("attach a port", states.ACTIVE, start=_attach_port, workflows=("attach_interface",)),
     Scenario("attach a port with bandwidth", states.ACTIVE, prepare=_server_and_guaranteed_port,
           start=_attach_guaranteed_port, workflows=("attach_interface",)),
     Scenario("detach a port with bandwidth", states.ACTIVE, prepare=_server_and_guaranteed_port,
-          after=("attach a port with bandwidth",), start=_detach_interface, workflows=("detach_interface",)),
-    Scenario("detach-interface", states.ACTIVE, after=("attach-interface",), start=_detach_interface),
-    Scenario("detach a port", states.ACTIVE, start=_detach_interface, workflows=("detach_interface",)),
+          after=("attach a port with bandwidth",), start=detach_interface, workflows=("detach_interface",)),
+    Scenario("detach-interface", states.ACTIVE, after=("attach-interface",), start=detach_interface),
+    Scenario("detach a port", states.ACTIVE, start=detach_interface, workflows=("detach_interface",)),
     Scenario("attach-share", states.STOPPED, after=("os-stop",), start=_attach_share),
     Scenario("detach-share", states.STOPPED, after=("os-stop", "attach-share"), start=_detach_share),
-    Scenario("start with a share", states.ACTIVE, after=("os-stop", "attach-share"), start=_start, fails=_ERROR,
-          workflows=("power",)),
-    Scenario("stop with a share", states.STOPPED, after=("os-stop", "attach-share", "start with a share"), start=_stop,
-          workflows=("power",)),
+    Scenario("start with a share", states.ACTIVE, after=("os-stop", "attach-share"), fails=_ERROR,
+          start=partial(request_action, action="os-start"), workflows=("power",)),
+    Scenario("stop with a share", states.STOPPED, after=("os-stop", "attach-share", "start with a share"),
+          start=partial(request_action, action="os-stop"), workflows=("power",)),
     Scenario("shelve", states.SHELVED, start=move_requests.shelve),
     Scenario("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume,
        start=move_requests.shelve,

@@ -18,7 +18,7 @@ from kilonova.compute.scheduling_dry_run import DryRunRequest
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core import ids
 from kilonova.core.context import preserved
-from kilonova.db.queries import build_requests, servers
+from kilonova.db.queries import build_requests
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.cloud import QUOTAS, Cloud
@@ -36,6 +36,7 @@ from tests.workflows.scenarios import (
     run_scenario,
     run_with_kills,
 )
+from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=7)
 
@@ -46,10 +47,6 @@ def accelerated(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
 
 def states(cloud: Cloud) -> list[str]:
     return sorted(arq["state"] for arq in cloud.cyborg.arqs.values())
-
-
-def fault(cloud: Cloud, uuid: str) -> str:
-    return str(servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message)
 
 
 # -- create ------------------------------------------------------------------------------------------------------------

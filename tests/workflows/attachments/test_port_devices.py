@@ -11,7 +11,7 @@ from kilonova.core import ids, states
 from kilonova.db.queries import servers
 from tests.workflows import fault_injection, move_requests, scenarios
 from tests.workflows.cloud import new_cloud
-from tests.workflows.invariants import assert_stable, get_live_servers
+from tests.workflows.invariants import assert_stable, get_server
 from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host
 from tests.workflows.scenario_runner import ScenarioRunner
 from tests.workflows.scenarios import attach_interface, boot, booted, detach_interface, remove, request_action
@@ -30,10 +30,6 @@ def cloud(clouds):
 
 def networks(*ports):
     return [{"port": port} for port in ports]
-
-
-def get_server(cloud, uuid):
-    return get_live_servers(cloud)[uuid][1]
 
 
 def run(cloud, request, *arguments):

@@ -3,13 +3,13 @@
 import pytest
 
 from kilonova.core import states
-from kilonova.db.queries import servers
 from kilonova.embedded.network import ports as embedded_ports
 from tests.workflows.invariants import assert_stable, get_live_servers, ports
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.move_requests import confirm, migrate
 from tests.workflows.network_changes import change_network
 from tests.workflows.scenarios import attach_interface, booted, detach_interface, port, rebuild, remove, request_action
+from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=3)
 
@@ -17,10 +17,6 @@ pytestmark = pytest.mark.slow(sample=3)
 def settled(cloud, server):
     cloud.run()
     return assert_stable(cloud)[server]
-
-
-def fault(cloud, server):
-    return servers.get_faults(cloud.files["cell1"], [server])[server].message
 
 
 def dns_name(cloud, key):

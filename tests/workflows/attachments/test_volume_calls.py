@@ -17,13 +17,6 @@ from tests.workflows.scenarios import attach, boot, booted, from_volume, remove,
 pytestmark = pytest.mark.slow(sample=3)
 
 
-@pytest.fixture
-def disk(cloud):
-    made = volume(cloud)
-    cloud.own_volumes = frozenset((made,))
-    return made
-
-
 def using(*disks):
     return [device for one in disks for device in from_volume(False, flagged=False, volume_id=one)]
 

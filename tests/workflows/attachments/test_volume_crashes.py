@@ -21,16 +21,7 @@ from tests.workflows.scenarios import (
     attach,
     booted,
     detach,
-    volume,
 )
-
-
-@pytest.fixture
-def disk(cloud: Cloud) -> str:
-    """A volume that the user owns, which outlives every scenario."""
-    made = volume(cloud)
-    cloud.own_volumes = frozenset((made,))
-    return made
 
 
 def test_a_refusal_of_the_volume_service_is_answered_and_leaves_nothing(cloud: Cloud, disk: str) -> None:

@@ -15,7 +15,7 @@ from tests.workflows.invariants import assert_stable
 from tests.workflows.live_migration_scenarios import HOST, control_migration, migrate_live, on_host, set_enabled
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.move_requests import server_in_the_wrong_cell
-from tests.workflows.scenarios import booted, server_group
+from tests.workflows.scenarios import booted, run_for, server_group
 
 pytestmark = pytest.mark.slow(sample=3)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
@@ -27,11 +27,6 @@ def statuses(cloud: Cloud) -> list[str]:
     is_running = batch.status in ("running", "paused", "cancelling")
     assert (batch in move_batches.list_running(cloud.api)[0]) == is_running
     return [batch.status, *(member.status for member in batch.servers)]
-
-
-def wait(cloud: Cloud, seconds: float) -> None:
-    until = cloud.clock.seconds + seconds
-    cloud.run(until=lambda: cloud.clock.seconds > until)
 
 
 def test_the_plan_counts_the_servers_before_each_and_the_drain_agrees(cloud: Cloud) -> None:
@@ -65,7 +60,7 @@ def test_a_paused_drain_starts_no_move_and_a_cancelled_one_finishes_those_under_
     cloud.work()
     move_batches.control_batch(cloud.api, ADMIN, HOST, "pause")
     cloud.kill(whole=True)
-    wait(cloud, 40)
+    run_for(cloud, 40)
     assert statuses(cloud) == ["paused", "moved", "waiting", "waiting"]
     with pytest.raises(BatchStatusConflict):
         move_batches.start(cloud.api, ADMIN, HOST, "restore")
@@ -86,11 +81,11 @@ def test_a_drain_waits_for_a_busy_server_and_for_one_that_is_on_its_way_there(cl
     migrate_live(cloud, coming, HOST)
     cloud.work()
     move_batches.start(cloud.api, ADMIN, HOST, "drain")
-    wait(cloud, 5)
+    run_for(cloud, 5)
     assert statuses(cloud) == ["running", "waiting"]
     control_migration(cloud, busy, "force_complete")
     cloud.run(until=lambda: status(cloud, busy) == "completed")
-    wait(cloud, 5)
+    run_for(cloud, 5)
     assert statuses(cloud) == ["running", "gone"]
     cloud.driver._migrations._link = instant
     cloud.run()

@@ -24,6 +24,7 @@ from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.move_requests import evacuate, force_down
 from tests.workflows.scenario_runner import FaultPoints, _reconcile
 from tests.workflows.scenarios import detach_interface, from_volume, guaranteed_port, remove, request_action
+from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=10)
 
@@ -33,10 +34,6 @@ def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
     cloud.run()
     found = assert_stable(cloud)[server]
     return status(cloud, server), found.host, found.vm_state
-
-
-def fault(cloud: Cloud, server: str) -> str:
-    return servers.get_faults(cloud.files["cell1"], [server])[server].message
 
 
 @pytest.fixture

@@ -25,6 +25,7 @@ from tests.workflows.harness import Faults
 from tests.workflows.invariants import assert_stable
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.live_migration_settings import ENDLESS, OTHER
+from tests.workflows.scenarios import run_for
 
 pytestmark = pytest.mark.slow(sample=10)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
@@ -54,11 +55,6 @@ def counts(cloud: Cloud) -> list[int]:
     return sorted(Counter(server.host for server in assert_stable(cloud).values()).values())
 
 
-def wait(cloud: Cloud, seconds: float) -> None:
-    until = cloud.clock.seconds + seconds
-    cloud.run(until=lambda: cloud.clock.seconds > until)
-
-
 def under_way(cloud: Cloud) -> list[migrations.Migration]:
     with cloud.files["cell1"].read() as connection:
         return migrations.list_unfinished(connection)
@@ -71,7 +67,7 @@ def test_a_rebalancing_makes_the_moves_of_its_plan_and_can_be_paused_and_cancell
     cloud.work()
     rebalance.control(cloud.api, ADMIN, "pause")
     cloud.kill(whole=True)
-    wait(cloud, 40)
+    run_for(cloud, 40)
     assert statuses(cloud) == ["paused", "moved", "waiting", "waiting"]
     with pytest.raises(rebalance.RebalanceStatusConflict, match="is paused"):
         rebalance.start(cloud.api, ADMIN, PACK)
@@ -150,7 +146,7 @@ def test_a_move_waits_for_the_earlier_moves_that_leave_its_destination(cloud: Cl
         ((batch, _),) = batch_rows.list_rebalancing(connection)
         batch_rows.set_members(connection, batch.uuid, [first, changed(second, destination=first.source)])
     instant, cloud.driver._migrations._link = cloud.driver._migrations._link, ENDLESS
-    wait(cloud, 3)
+    run_for(cloud, 3)
     assert statuses(cloud) == ["running", "moving", "waiting"]
     cloud.driver._migrations._link = instant
     cloud.run()
@@ -167,7 +163,7 @@ def test_the_limits_hold_for_a_rebalancing(clouds: Clouds, options: dict[str, in
     add(cloud, 4, OTHER)
     cloud.driver._migrations._link = ENDLESS
     rebalance.start(cloud.api, ADMIN, SPREAD, options.get("max_concurrent_moves", 9))
-    wait(cloud, 3)
+    run_for(cloud, 3)
     hosts = Counter(host for row in under_way(cloud) for host in (row.source_compute, row.dest_compute))
     assert (len(under_way(cloud)), max(hosts.values())) == (in_all, per_host)
 
@@ -186,7 +182,7 @@ def test_the_limits_hold_for_two_drains_together(clouds: Clouds, option: str, li
     instant, cloud.driver._migrations._link = cloud.driver._migrations._link, ENDLESS
     for host in (HOST, OTHER):
         move_batches.start(cloud.api, ADMIN, host, "drain")
-    wait(cloud, 3)
+    run_for(cloud, 3)
     assert [row.dest_compute for row in under_way(cloud)] == ["sim-0004"] * limit
     cloud.driver._migrations._link = instant
     cloud.run()

@@ -15,12 +15,11 @@ from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states
 from kilonova.core.context import preserved, service_context
-from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, servers
 from kilonova.virt.driver import GuestUnharmed
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, get_live_servers, guests
-from tests.workflows.scenarios import boot, booted, remove, request_action, rescue, soft_delete
+from tests.workflows.invariants import assert_stable, get_live_servers, get_server, guests
+from tests.workflows.scenarios import boot, booted, remove, request_action, rescue, skip_time, soft_delete
 
 pytestmark = pytest.mark.slow(sample=4)
 
@@ -30,27 +29,17 @@ def loop(cloud: Cloud, **settings: Any) -> ReconcilerLoop:
     return ReconcilerLoop(replace(cloud.api, settings=replace(cloud.api.settings, **settings)))
 
 
-def wait(cloud: Cloud, seconds: float) -> None:
-    """Advance the clock while all services keep running."""
-    cloud.clock.seconds += seconds
-    cloud.work()
-
-
 def twice(cloud: Cloud, rounds: ReconcilerLoop, name: str) -> int:
     """Run a reconciler before and after the grace period. Returns the number of repairs."""
     rounds.run(name)
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     found = rounds.run(name)
     cloud.run()
     return found
 
 
-def here(cloud: Cloud, uuid: str) -> Server:
-    return get_live_servers(cloud)[uuid][1]
-
-
 def power_of(cloud: Cloud, uuid: str) -> int:
-    return next(guest.power_state for guest in cloud.guests_on(here(cloud, uuid).host) if guest.server == uuid)
+    return next(guest.power_state for guest in cloud.guests_on(get_server(cloud, uuid).host) if guest.server == uuid)
 
 
 # -- servers that can be restored --------------------------------------------------------------------------------------
@@ -64,7 +53,7 @@ def test_a_soft_deleted_server_is_deleted_for_good_when_its_time_is_up(cloud: Cl
     cloud.clock.seconds += 3590
     rounds.run("deleted_servers")
     cloud.run()
-    assert here(cloud, gone).vm_state == states.SOFT_DELETED
+    assert get_server(cloud, gone).vm_state == states.SOFT_DELETED
     cloud.clock.seconds += 20
     rounds.run("deleted_servers")
     cloud.run()
@@ -110,7 +99,7 @@ def test_the_guest_of_a_stopped_or_deleted_server_does_not_run(cloud: Cloud) -> 
     cloud.run()  # the deletion ends without its agent
     cloud.start_agent()
     cloud.work()
-    cloud.driver.power(str(here(cloud, stopped).host), stopped, "running", 0)  # somebody does it by hand
+    cloud.driver.power(str(get_server(cloud, stopped).host), stopped, "running", 0)  # somebody does it by hand
     assert twice(cloud, cloud.rounds, "guests") == 2
     assert {power_of(cloud, uuid) for uuid in (stopped, deleted)} == {states.SHUTDOWN}
     assert_stable(cloud)
@@ -118,12 +107,12 @@ def test_the_guest_of_a_stopped_or_deleted_server_does_not_run(cloud: Cloud) -> 
 
 def test_guests_that_ran_before_their_host_was_off_are_started_if_that_is_wanted(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
+    cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
     twice(cloud, loop(cloud, resume_guests_state_on_host_boot=True), "guests")
-    assert (here(cloud, uuid).vm_state, power_of(cloud, uuid)) == (states.ACTIVE, states.RUNNING)
-    cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
+    assert (get_server(cloud, uuid).vm_state, power_of(cloud, uuid)) == (states.ACTIVE, states.RUNNING)
+    cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
     twice(cloud, loop(cloud), "guests")
-    assert here(cloud, uuid).vm_state == states.STOPPED
+    assert get_server(cloud, uuid).vm_state == states.STOPPED
 
 
 @pytest.mark.parametrize(
@@ -134,22 +123,22 @@ def test_a_server_is_stopped_if_its_host_keeps_refusing_to_start_it_again(
     cloud, monkeypatch, refusals, vm_state, power_state
 ):
     (uuid,) = booted(cloud)
-    cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
+    cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
     rounds = loop(cloud, resume_guests_state_on_host_boot=True)
     outcomes = [GuestUnharmed(reason="its key cannot be read")] * refusals + [DEFAULT]
     monkeypatch.setattr(cloud.driver, "remove", Mock(wraps=cloud.driver.remove, side_effect=outcomes))
     for _ in range(8):
         twice(cloud, rounds, "guests")
-    server = here(cloud, uuid)
+    server = get_server(cloud, uuid)
     assert (server.vm_state, server.power_state, power_of(cloud, uuid)) == (vm_state, power_state, power_state)
     assert_stable(cloud)
 
 
 def test_guests_of_deleted_servers_are_removed_or_switched_off_or_left_alone(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    host = str(here(cloud, uuid).host)
+    host = str(get_server(cloud, uuid).host)
     cloud.stop_agent()
-    wait(cloud, 100)
+    skip_time(cloud, 100)
     remove(cloud, uuid)
     cloud.run()
     cloud.start_agent()
@@ -175,7 +164,7 @@ def test_a_build_that_takes_too_long_ends_in_error_and_leaves_nothing(cloud: Clo
     cloud.run(until=lambda: uuid in get_live_servers(cloud))
     rounds = loop(cloud, instance_build_timeout=30)
     rounds.run("timeouts")
-    assert here(cloud, uuid).vm_state == states.BUILDING
+    assert get_server(cloud, uuid).vm_state == states.BUILDING
     cloud.clock.seconds += 31
     rounds.run("timeouts")
     cloud.start_agent()
@@ -190,10 +179,10 @@ def test_a_rescue_that_takes_too_long_ends(cloud: Cloud) -> None:
     cloud.run()
     rounds = loop(cloud, rescue_timeout=600)
     for seconds, vm_state in ((500, states.RESCUED), (101, states.ACTIVE)):
-        wait(cloud, seconds)
+        skip_time(cloud, seconds)
         rounds.run("timeouts")
         cloud.run()
-        assert here(cloud, uuid).vm_state == vm_state
+        assert get_server(cloud, uuid).vm_state == vm_state
 
 
 def test_a_soft_reboot_that_takes_too_long_becomes_a_hard_one(cloud: Cloud) -> None:
@@ -201,7 +190,7 @@ def test_a_soft_reboot_that_takes_too_long_becomes_a_hard_one(cloud: Cloud) -> N
     request_action(cloud, uuid, "reboot-soft")
     cloud.clock.seconds += 61
     loop(cloud, reboot_timeout=60).run("timeouts")
-    assert here(cloud, uuid).task_state == "rebooting_hard"
+    assert get_server(cloud, uuid).task_state == "rebooting_hard"
     cloud.run()
     assert_stable(cloud)
 
@@ -211,7 +200,7 @@ def test_a_soft_reboot_that_takes_too_long_becomes_a_hard_one(cloud: Cloud) -> N
 
 def test_a_dry_run_says_what_would_be_done_and_does_nothing(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
+    cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
 
     def by_hand(*, dry_run: bool) -> ReconcileResult:
         answer: ReconcileResult = cloud.rounds.handlers()[reconcile.name](cloud.context, Reconcile("guests", dry_run))
@@ -222,8 +211,8 @@ def test_a_dry_run_says_what_would_be_done_and_does_nothing(cloud: Cloud) -> Non
     assert [(left.text, left.seconds) for left in found.left] == [(f"Server {uuid} is stopped, for its guest is", 60)]
     assert by_hand(dry_run=False).done == ()
     cloud.rounds.run("guests")
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert by_hand(dry_run=True).left[0].seconds == 0
-    assert here(cloud, uuid).vm_state == states.ACTIVE
+    assert get_server(cloud, uuid).vm_state == states.ACTIVE
     assert len(by_hand(dry_run=False).done) == 1
-    assert here(cloud, uuid).vm_state == states.STOPPED
+    assert get_server(cloud, uuid).vm_state == states.STOPPED

@@ -34,14 +34,6 @@ def repaired(cloud: Cloud, name: str) -> int:
     return found
 
 
-@pytest.fixture
-def disk(cloud: Cloud) -> str:
-    """A volume of the user's own."""
-    made = volume(cloud)
-    cloud.own_volumes = frozenset((made,))
-    return made
-
-
 # -- volumes -----------------------------------------------------------------------------------------------------------
 
 

@@ -28,7 +28,15 @@ from kilonova.workflows.steps import accelerators
 from tests.workflows import move_requests
 from tests.workflows.cloud import PROJECT, QUOTAS
 from tests.workflows.database_backups import restore, save
-from tests.workflows.invariants import allocations, assert_stable, attachments, get_live_servers, guests, ports, volumes
+from tests.workflows.invariants import (
+    allocations,
+    assert_stable,
+    attachments,
+    get_server,
+    guests,
+    ports,
+    volumes,
+)
 from tests.workflows.repairs import apply_findings, pending, reconcile_manually, run_twice
 from tests.workflows.scenarios import (
     attach,
@@ -55,12 +63,8 @@ def settings(**values):
     return ComputeSettings(quotas=QUOTAS, **values)
 
 
-def server_of(cloud, uuid):
-    return get_live_servers(cloud)[uuid][1]
-
-
 def macs(cloud, uuid):
-    return [nic.mac_address for nic in cloud.driver.diagnostics(server_of(cloud, uuid).host, uuid).nics]
+    return [nic.mac_address for nic in cloud.driver.diagnostics(get_server(cloud, uuid).host, uuid).nics]
 
 
 def create_stopped_servers_with_running_guests(cloud, count):
@@ -93,18 +97,18 @@ def test_an_empty_list_of_ports_takes_no_interface(cloud, action):
     else:
         report_event(cloud, action, uuid, "")
     cloud.run()
-    assert macs(cloud, uuid) == [vif["mac"] for vif in server_of(cloud, uuid).network_info] == before
+    assert macs(cloud, uuid) == [vif["mac"] for vif in get_server(cloud, uuid).network_info] == before
 
 
 def test_the_event_of_a_deleted_port_takes_only_its_interface_even_while_the_service_is_unreachable(cloud):
     (uuid,) = booted(cloud)
     attach_interface(cloud, uuid)
     cloud.run()
-    first, second = server_of(cloud, uuid).network_info
+    first, second = get_server(cloud, uuid).network_info
     cloud.away = {"network"}
     report_event(cloud, "network-vif-deleted", uuid, first["id"])
     cloud.run()
-    assert macs(cloud, uuid) == [vif["mac"] for vif in server_of(cloud, uuid).network_info] == [second["mac"]]
+    assert macs(cloud, uuid) == [vif["mac"] for vif in get_server(cloud, uuid).network_info] == [second["mac"]]
 
 
 def test_a_guest_does_not_start_without_its_accelerators(cloud):
@@ -198,7 +202,7 @@ def test_a_port_of_another_kind_of_device_on_our_host_is_no_finding(cloud):
 
 def test_a_delete_unbinds_a_bound_port_without_a_record_and_deletes_an_unmarked_one_of_the_row(cloud):
     (uuid,) = booted(cloud)
-    server, own = server_of(cloud, uuid), port(cloud)
+    server, own = get_server(cloud, uuid), port(cloud)
     bind(cloud, own, uuid, server.host)
     remove_marks(cloud)
     remove(cloud, uuid)
@@ -239,7 +243,7 @@ def test_leftovers_of_a_deleted_server_are_removed_also_if_it_is_archived(cloud,
 
 def test_an_unmarked_port_that_a_deleted_servers_row_names_as_ours_is_deleted(cloud):
     (uuid,) = booted(cloud)
-    (vif,) = server_of(cloud, uuid).network_info
+    (vif,) = get_server(cloud, uuid).network_info
     remove_marks(cloud)
     save(cloud, "old")
     remove(cloud, uuid)
@@ -285,7 +289,7 @@ def test_leftovers_of_interrupted_detachments_are_repaired_beyond_the_limit(clou
     with cloud.files["cell1"].write() as connection:  # the outage has lasted longer than the journal keeps workflows
         connection.execute(sa.delete(cell_schema.workflows))
     assert run_twice(cloud, "ports", "volumes") >= 2 * (count + 1)
-    assert not [key for uuid in uuids for key in server_of(cloud, uuid).system_metadata if "unreleased" in key]
+    assert not [key for uuid in uuids for key in get_server(cloud, uuid).system_metadata if "unreleased" in key]
     assert (ports(cloud), attachments(cloud), {status for status, _ in volumes(cloud).values()}) == (
         {},
         {},
@@ -338,10 +342,10 @@ def test_a_users_port_that_a_failed_build_has_kept_is_unbound(cloud):
 
 def test_a_port_is_rebound_from_a_host_that_a_move_has_tried_but_not_from_an_unused_alternate(cloud):
     (uuid,) = booted(cloud)
-    source = server_of(cloud, uuid).host
+    source = get_server(cloud, uuid).host
     move_requests.migrate_to_an_alternate(cloud, uuid)
     cloud.run()
-    server = server_of(cloud, uuid)
+    server = get_server(cloud, uuid)
     tried, *unused = sorted(set(cloud.driver.hosts()) - {source, server.host})
     own = server.network_info[0]["id"]
     for host, expected in ((tried, server.host), (unused[0], unused[0])):

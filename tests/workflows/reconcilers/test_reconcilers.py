@@ -30,7 +30,16 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
 from tests.workflows.invariants import allocations, assert_stable, get_live_servers, guests
 from tests.workflows.repairs import apply_findings, pending
-from tests.workflows.scenarios import Interruption, boot, booted, delete_all_servers, remove, report_event, server_group
+from tests.workflows.scenarios import (
+    Interruption,
+    boot,
+    booted,
+    delete_all_servers,
+    remove,
+    report_event,
+    server_group,
+    skip_time,
+)
 
 pytestmark = pytest.mark.slow(sample=10)
 LIST_EACH_S = ComputeSettings().sync_power_state_interval
@@ -45,17 +54,11 @@ def sound(cloud: Cloud) -> Any:
         assert cloud.rounds.run(row.name) == 0, row.name
 
 
-def wait(cloud: Cloud, seconds: float) -> None:
-    """Advance the clock while all services keep running."""
-    cloud.clock.seconds += seconds
-    cloud.work()
-
-
 def test_a_sound_cloud_is_left_alone(cloud: Cloud) -> None:
     booted(cloud, 3)
     before = assert_stable(cloud)
     for _ in range(3):
-        wait(cloud, 700)
+        skip_time(cloud, 700)
         assert [cloud.rounds.run(row.name) for row in RECONCILERS] == [0] * len(RECONCILERS)
     assert assert_stable(cloud) == before
     assert cloud.rounds.leaks == {}
@@ -118,7 +121,7 @@ def test_a_guest_on_another_host_than_its_servers_is_reported_if_it_is_the_only_
     assert pending(cloud, "guests") == []
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.migrations).values(status="confirmed"))
-    wait(cloud, LIST_EACH_S)
+    skip_time(cloud, LIST_EACH_S)
     assert cloud.rounds.run("guests") == 0
     assert len(pending(cloud, "guests")) == len(guests(cloud)) == 1
 
@@ -188,7 +191,7 @@ def test_allocations_of_a_server_in_error_without_a_host_are_released(cloud: Clo
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.instances).values(host=None, vm_state="error"))
     cloud.rounds.run("allocations")
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert cloud.rounds.run("allocations") == 1
     assert allocations(cloud) == set()
     cloud.rounds.run("guests")  # the guest is nobody's as well
@@ -210,7 +213,7 @@ def test_what_other_services_hold_is_left_alone(cloud: Cloud) -> None:
             )
         )
     cloud.rounds.run("allocations")
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert cloud.rounds.run("allocations") == 0
 
 
@@ -242,7 +245,7 @@ def test_a_host_that_a_member_holds_without_being_there_is_free_after_a_while(cl
     free = [host for host in cloud.driver.hosts() if host != home]
     taken.reserve(cloud.api.cells, of, {here: free[0], gone: free[1]})  # by who had stood still and knows of nothing
     assert cloud.rounds.run("group_hosts") == 0
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert cloud.rounds.run("group_hosts") == 2
     assert taken.list_member_hosts(cloud.api.cells, of) == {(here, home)}
 
@@ -253,7 +256,7 @@ def test_a_member_that_nobody_recorded_is_recorded_where_it_is(cloud: Cloud) -> 
     before = taken.list_member_hosts(cloud.api.cells, of)
     taken.release(cloud.api.cells.api, uuids)
     cloud.rounds.run("group_hosts")
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert cloud.rounds.run("group_hosts") == 2
     assert taken.list_member_hosts(cloud.api.cells, of) == before
 
@@ -273,7 +276,7 @@ def test_a_held_workflow_of_a_server_that_is_there_is_let_go_in_time(cloud: Clou
     (uuid,) = booted(cloud)
     insert_held(cloud, uuid)
     assert cloud.rounds.run("stuck_boots") == 0
-    wait(cloud, stuck_boots.GRACE_S + 1)
+    skip_time(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 1
     cloud.run()
     assert get_live_servers(cloud) == {}
@@ -284,13 +287,13 @@ def test_a_held_workflow_of_a_server_that_was_never_handed_over_is_discarded_wit
     insert_held(cloud, uuid)
     with cloud.files["api"].write() as c:
         build_requests.delete_unscheduled(c, uuid)
-    wait(cloud, stuck_boots.GRACE_S + 1)
+    skip_time(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 1
     assert get_live_servers(cloud) == {}
     assert live_rows(cloud.api) == []
     cloud.rounds.run("guests")
     cloud.rounds.run("allocations")
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert cloud.rounds.run("allocations") == 1
 
 
@@ -300,7 +303,7 @@ def test_a_request_that_no_workflow_knows_ends_in_cell0_with_a_fault(cloud: Clou
     with database.write() as connection:
         connection.execute(sa.delete(tables.workflows))
     cloud.process.pool.tasks.clear()
-    wait(cloud, stuck_boots.GRACE_S + 1)
+    skip_time(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 2
     assert cloud.rounds.run("stuck_boots") == 0
     cloud.run()
@@ -314,7 +317,7 @@ def test_a_server_marked_for_deletion_that_nobody_deletes_is_deleted(cloud: Clou
     with cloud.files["cell1"].write() as c:
         servers.update(c, uuid, {"task_state": "deleting"})
     assert cloud.rounds.run("stuck_servers") == 0
-    wait(cloud, stuck_servers.GRACE_S + 1)
+    skip_time(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
     assert cloud.rounds.run("stuck_servers") == 0
     cloud.run()
@@ -325,7 +328,7 @@ def test_a_server_keeps_its_state_and_loses_a_task_that_nobody_does(cloud: Cloud
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
         servers.update(c, uuid, {"task_state": "powering-off"})
-    wait(cloud, stuck_servers.GRACE_S + 1)
+    skip_time(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
     server = get_live_servers(cloud)[uuid][1]
     assert (server.vm_state, server.task_state) == ("active", None)
@@ -337,7 +340,7 @@ def test_a_server_being_built_that_nobody_builds_is_in_error(cloud: Cloud) -> No
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
         servers.update(c, uuid, {"vm_state": "building", "task_state": "spawning"})
-    wait(cloud, stuck_servers.GRACE_S + 1)
+    skip_time(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
     server = get_live_servers(cloud)[uuid][1]
     assert (server.vm_state, server.task_state) == ("error", None)
@@ -369,7 +372,7 @@ def test_a_server_counts_with_its_own_size_after_a_while(cloud: Cloud) -> None:
     with cloud.files["api"].write() as c:
         c.execute(sa.update(api_schema.instance_mappings).values(vcpus=7))
     assert [cloud.rounds.run(name) for name in ("quota_usage", "mappings")] == [1, 0]
-    wait(cloud, GRACE_S + 1)
+    skip_time(cloud, GRACE_S + 1)
     assert cloud.rounds.run("mappings") == 2
     assert_stable(cloud)
 
