@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import struct
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -16,6 +15,7 @@ from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from tests.http.compute.consoles import open_console, token_of
+from tests.ports import free_port
 from tests.support.cloud import settings
 from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import boot, delete, wait_for_status
@@ -26,11 +26,6 @@ CONFIG = """
 max_connections_per_token = 2
 allowed_origins = dashboard.example
 """
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return int(probe.getsockname()[1])
 
 
 @pytest.fixture(scope="module")

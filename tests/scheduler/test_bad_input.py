@@ -35,11 +35,6 @@ def ask(cloud: Cloud, spec: RequestSpec, client: Any = None, servers: int = 1, *
     return [row[0].host for row in made.select_destinations(CONTEXT, asked).selections]
 
 
-def flavor(**extra_specs: str) -> FlavorSpec:
-    named = {key.replace("__", ":"): value for key, value in extra_specs.items()}
-    return FlavorSpec(id=1, flavorid="1", name="f", memory_mb=512, vcpus=2, root_gb=1, extra_specs=named)
-
-
 # -- requests --------------------------------------------------------------------------------------------------------
 
 

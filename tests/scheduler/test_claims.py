@@ -22,14 +22,10 @@ from kilonova.scheduler.host_selector import HostSelector
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.service import Scheduler
-from kilonova.scheduler.settings import SchedulerSettings
+from tests.scheduler.destinations import scheduler
 from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
-
-
-def scheduler(cloud: Cloud, **options: Any) -> Scheduler:
-    return Scheduler(cloud, cloud.placement, SchedulerSettings(**options))
 
 
 def ask(made: Scheduler, spec: RequestSpec, *servers: str, **more: Any) -> Destinations:

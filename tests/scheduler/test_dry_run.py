@@ -14,14 +14,11 @@ from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.service import Scheduler
-from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
+from kilonova.scheduler.settings import DEFAULT_FILTERS
+from tests.scheduler.destinations import scheduler
 from tests.scheduler.fake_cloud import Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
-
-
-def scheduler(cloud: Cloud, **options: Any) -> Scheduler:
-    return Scheduler(cloud, cloud.placement, SchedulerSettings(**options))
 
 
 def simulate(made: Scheduler, spec: RequestSpec, count: int = 1) -> Decision:

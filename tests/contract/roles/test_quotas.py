@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from tests.contract.roles.accounts import Accounts
 from tests.contract.roles.examples import ExampleRunner, Examples
 from tests.contract.roles.over_limit_examples import BODIES, FULL, LISTS, OLD_VERSIONS, PATHS
 from tests.contract.roles.quota_sets import defaults, set_quotas
@@ -35,12 +34,6 @@ def _bound(row: str) -> Bound:
 
 
 BOUNDS = [_bound(row) for row in rows("quotas.txt")[1:]]
-
-
-@pytest.fixture(scope="module")
-def things(accounts: Accounts) -> ExampleRunner:
-    """A runner for example requests, with resources that can be filled up to their limits."""
-    return ExampleRunner(accounts)
 
 
 def test_whatever_a_member_may_send_has_a_bound_or_makes_nothing() -> None:

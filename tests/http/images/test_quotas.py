@@ -14,6 +14,7 @@ from kilonova.embedded.images.tables import metadata
 from tests.databases import KINDS, DatabasePool
 from tests.http.images.client import ChunkedBody, ImageClient
 from tests.support.api_client import Response
+from tests.support.concurrency import run_threads
 
 MIB = 1024 * 1024
 
@@ -37,11 +38,7 @@ def send_concurrently(*calls: Callable[[], Response]) -> list[int]:
         start.wait()
         found.append(call().status)
 
-    threads = [threading.Thread(target=run, args=(call,)) for call in calls]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=run, args=(call,)) for call in calls])
     return sorted(found)
 
 

@@ -106,3 +106,8 @@ def admin(app: AppWithEvents) -> NetworkClient:
 @pytest.fixture
 def service(app: AppWithEvents) -> NetworkClient:
     return NetworkClient(app, "pservice", ("service",))
+
+
+def get_error(answer: tuple[int, Any]) -> tuple[int, str]:
+    """Return the status and the error type of a response."""
+    return answer[0], answer[1]["NeutronError"]["type"]

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from tests.http.network.conftest import get_error
+from tests.support.concurrency import run_threads
 from tests.support.waiting import wait_until
 
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
@@ -28,10 +30,6 @@ def _ips(port: dict[str, Any]) -> list[str]:
     return [fixed["ip_address"] for fixed in port["fixed_ips"]]
 
 
-def _kind(answer: tuple[int, Any]) -> tuple[int, str]:
-    return answer[0], answer[1]["NeutronError"]["type"]
-
-
 def test_a_port_gets_one_address_of_each_family_and_a_mac(demo: Any, network: str) -> None:
     _subnet(demo, network, "10.1.0.0/24")
     _subnet(demo, network, "10.2.0.0/24")
@@ -40,7 +38,7 @@ def test_a_port_gets_one_address_of_each_family_and_a_mac(demo: Any, network: st
     port = demo.make("port", network_id=network, mac_address="fa:16:3e:00:00:01")
     assert _ips(port) == ["10.1.0.2", "fd00::2", "fd01::f816:3eff:fe00:1"]
     assert demo.make("port", network_id=network)["mac_address"].startswith("fa:16:3e:")
-    assert _kind(
+    assert get_error(
         demo.call("POST", "/ports", {"port": {"network_id": network, "mac_address": port["mac_address"]}})
     ) == (
         409,
@@ -76,7 +74,10 @@ def test_addresses_are_chosen_by_address_by_subnet_or_none(demo: Any, network: s
 def test_addresses_that_cannot_be_had(demo: Any, network: str, fixed: dict[str, str], status: int, kind: str) -> None:
     _subnet(demo, network, "10.1.0.0/24")
     demo.make("port", network_id=network)
-    assert _kind(demo.call("POST", "/ports", {"port": {"network_id": network, "fixed_ips": [fixed]}})) == (status, kind)
+    assert get_error(demo.call("POST", "/ports", {"port": {"network_id": network, "fixed_ips": [fixed]}})) == (
+        status,
+        kind,
+    )
     assert len(demo.get("/ports?network_id=" + network)["ports"]) == 1
 
 
@@ -84,7 +85,10 @@ def test_a_full_subnet_is_reported_and_a_freed_address_is_reused(demo: Any, netw
     _subnet(demo, network, "10.1.0.0/29")
     ports = [demo.make("port", network_id=network) for _ in range(5)]
     assert sorted(ip for port in ports for ip in _ips(port)) == [f"10.1.0.{last}" for last in range(2, 7)]
-    assert _kind(demo.call("POST", "/ports", {"port": {"network_id": network}})) == (409, "IpAddressGenerationFailure")
+    assert get_error(demo.call("POST", "/ports", {"port": {"network_id": network}})) == (
+        409,
+        "IpAddressGenerationFailure",
+    )
     demo.call("DELETE", f"/ports/{ports[2]['id']}")
     assert _ips(demo.make("port", network_id=network)) == _ips(ports[2])
 
@@ -97,11 +101,7 @@ def test_concurrent_creates_get_different_addresses(demo: Any, network: str) -> 
     def work() -> None:
         got.extend(demo.call("POST", "/ports", {"port": {"network_id": network}}) for _ in range(5))
 
-    threads = [threading.Thread(target=work) for _ in range(8)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=work) for _ in range(8)])
     made = [ip for status, document in got if status == 201 for ip in _ips(document["port"])]
     assert len(made) == len(set(made)) == 29
     assert sorted(status for status, _ in got) == [201] * 29 + [409] * 11
@@ -114,25 +114,28 @@ def test_changing_addresses_keeps_what_is_asked_for_and_frees_the_rest(demo: Any
     assert _ips(demo.put("port", port["id"], fixed_ips=wish)[1]["port"]) == ["10.1.0.2", "10.1.0.50"]
     assert _ips(demo.put("port", port["id"], fixed_ips=[{"ip_address": "10.1.0.50"}])[1]["port"]) == ["10.1.0.50"]
     assert _ips(demo.make("port", network_id=network, fixed_ips=[{"ip_address": "10.1.0.2"}])) == ["10.1.0.2"]
-    assert _kind(demo.put("port", port["id"], fixed_ips=[{"ip_address": "10.1.0.2"}])) == (409, "IpAddressInUse")
+    assert get_error(demo.put("port", port["id"], fixed_ips=[{"ip_address": "10.1.0.2"}])) == (409, "IpAddressInUse")
 
 
 def test_groups_and_port_security_go_together(demo: Any, network: str) -> None:
     port = demo.make("port", network_id=network)
     default = demo.get("/security-groups?name=default")["security_groups"][0]["id"]
     assert port["security_groups"] == [default]
-    assert _kind(demo.put("port", port["id"], port_security_enabled=False)) == (409, "PortSecurityPortHasSecurityGroup")
+    assert get_error(demo.put("port", port["id"], port_security_enabled=False)) == (
+        409,
+        "PortSecurityPortHasSecurityGroup",
+    )
     status, document = demo.put("port", port["id"], port_security_enabled=False, security_groups=[])
     assert (status, document["port"]["security_groups"]) == (200, [])
     bare = demo.make("port", network_id=network, port_security_enabled=False)
     assert bare["security_groups"] == []
     assert demo.put("port", bare["id"], security_groups=[default])[0] == 400
     pairs = [{"ip_address": "10.9.0.0/24"}]
-    assert _kind(demo.put("port", bare["id"], allowed_address_pairs=pairs)) == (
+    assert get_error(demo.put("port", bare["id"], allowed_address_pairs=pairs)) == (
         409,
         "AddressPairAndPortSecurityRequired",
     )
-    assert _kind(demo.call("POST", "/ports", {"port": {"network_id": network, "security_groups": [SERVER]}})) == (
+    assert get_error(demo.call("POST", "/ports", {"port": {"network_id": network, "security_groups": [SERVER]}})) == (
         404,
         "SecurityGroupNotFound",
     )

@@ -6,9 +6,7 @@ from typing import Any
 
 import pytest
 
-
-def _kind(answer: tuple[int, Any]) -> tuple[int, str]:
-    return answer[0], answer[1]["NeutronError"]["type"]
+from tests.http.network.conftest import get_error
 
 
 def policy(client: Any, **values: Any) -> str:
@@ -39,7 +37,7 @@ def test_a_policy_shows_its_rules_which_change_and_go(manager: Any) -> None:
     changed = manager.call("PUT", f"{path}/{limit['id']}", {"bandwidth_limit_rule": {"max_kbps": 7}})[1]
     assert changed == manager.get(f"{path}/{limit['id']}") == {"bandwidth_limit_rule": limit | {"max_kbps": 7}}
     assert manager.call("DELETE", f"{path}/{limit['id']}")[0] == 204
-    assert _kind(manager.call("GET", f"{path}/{limit['id']}")) == (404, "QosRuleNotFound")
+    assert get_error(manager.call("GET", f"{path}/{limit['id']}")) == (404, "QosRuleNotFound")
 
 
 def test_administrators_see_what_rules_can_say(admin: Any) -> None:
@@ -49,7 +47,7 @@ def test_administrators_see_what_rules_can_say(admin: Any) -> None:
     rate, direction = driver["supported_parameters"]
     assert (rate["parameter_name"], rate["parameter_values"]) == ("min_kbps", {"start": 0, "end": 2**31 - 1})
     assert (direction["parameter_type"], direction["parameter_values"]) == ("choices", ["egress", "ingress"])
-    assert _kind(admin.call("GET", "/qos/rule-types/moon")) == (404, "QosRuleNotFound")
+    assert get_error(admin.call("GET", "/qos/rule-types/moon")) == (404, "QosRuleNotFound")
 
 
 def test_a_rule_belongs_to_the_policy_and_type_of_its_path(manager: Any) -> None:
@@ -57,7 +55,7 @@ def test_a_rule_belongs_to_the_policy_and_type_of_its_path(manager: Any) -> None
     made = rule(manager, gold, "bandwidth_limit", max_kbps=1)[1]["bandwidth_limit_rule"]["id"]
     for path in (f"{silver}/bandwidth_limit_rules", f"{gold}/minimum_bandwidth_rules"):
         for method in ("GET", "DELETE"):
-            assert _kind(manager.call(method, f"/qos/policies/{path}/{made}")) == (404, "QosRuleNotFound")
+            assert get_error(manager.call(method, f"/qos/policies/{path}/{made}")) == (404, "QosRuleNotFound")
 
 
 @pytest.mark.parametrize(
@@ -77,19 +75,19 @@ def test_invalid_rules_are_rejected(manager: Any, kind: str, values: dict[str, A
     gold = policy(manager)
     assert rule(manager, gold, "minimum_bandwidth", min_kbps=100)[0] == 201
     assert rule(manager, gold, "minimum_packet_rate", min_kpps=100)[0] == 201
-    assert _kind(rule(manager, gold, kind, **values)) == (status, error)
+    assert get_error(rule(manager, gold, kind, **values)) == (status, error)
 
 
 def test_managers_make_policies_and_members_use_them(manager: Any, demo: Any, other: Any, admin: Any) -> None:
-    assert _kind(demo.call("POST", "/qos/policies", {"policy": {"name": "x"}})) == (403, "PolicyNotAuthorized")
+    assert get_error(demo.call("POST", "/qos/policies", {"policy": {"name": "x"}})) == (403, "PolicyNotAuthorized")
     own, shared = policy(manager), policy(admin, name="all", shared=True)
-    assert _kind(rule(demo, own, "bandwidth_limit", max_kbps=1)) == (403, "PolicyNotAuthorized")
+    assert get_error(rule(demo, own, "bandwidth_limit", max_kbps=1)) == (403, "PolicyNotAuthorized")
     assert {row["id"] for row in demo.get("/qos/policies")["policies"]} == {own, shared}
     assert [row["id"] for row in other.get("/qos/policies")["policies"]] == [shared]
     network = other.make("network", qos_policy_id=shared)
     assert network["qos_policy_id"] == shared
-    assert _kind(other.put("network", network["id"], qos_policy_id=own)) == (404, "QosPolicyNotFound")
-    assert _kind(rule(manager, shared, "bandwidth_limit", max_kbps=1)) == (403, "PolicyNotAuthorized")
+    assert get_error(other.put("network", network["id"], qos_policy_id=own)) == (404, "QosPolicyNotFound")
+    assert get_error(rule(manager, shared, "bandwidth_limit", max_kbps=1)) == (403, "PolicyNotAuthorized")
 
 
 def test_a_policy_that_is_used_stays(manager: Any, demo: Any) -> None:
@@ -99,7 +97,7 @@ def test_a_policy_that_is_used_stays(manager: Any, demo: Any) -> None:
     address = demo.make("floatingip", floating_network_id=public, qos_policy_id=gold)
     demo.put("network", network, qos_policy_id=gold)
     for noun, key in (("network", network), ("port", port["id"]), ("floatingip", address["id"])):
-        assert _kind(manager.call("DELETE", f"/qos/policies/{gold}")) == (409, "QosPolicyInUse")
+        assert get_error(manager.call("DELETE", f"/qos/policies/{gold}")) == (409, "QosPolicyInUse")
         assert demo.put(noun, key, qos_policy_id=None)[1][noun]["qos_policy_id"] is None
     assert manager.call("DELETE", f"/qos/policies/{gold}")[0] == 204
 
@@ -109,7 +107,7 @@ def test_new_networks_get_the_projects_default_policy(manager: Any, demo: Any, o
     for word, found in (("True", gold), ("False", silver)):
         assert [row["id"] for row in manager.get(f"/qos/policies?is_default={word}")["policies"]] == [found]
     again = manager.call("PUT", f"/qos/policies/{silver}", {"policy": {"is_default": True}})
-    assert _kind(again) == (409, "QoSPolicyDefaultAlreadyExists")
+    assert get_error(again) == (409, "QoSPolicyDefaultAlreadyExists")
     assert demo.make("network")["qos_policy_id"] == gold
     assert other.make("network")["qos_policy_id"] is None
     assert manager.call("PUT", f"/qos/policies/{gold}", {"policy": {"is_default": False}})[0] == 200

@@ -7,11 +7,9 @@ from typing import Any
 
 import pytest
 
+from tests.http.network.conftest import get_error
+
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
-
-
-def _kind(answer: tuple[int, Any]) -> tuple[int, str]:
-    return answer[0], answer[1]["NeutronError"]["type"]
 
 
 def _interface(client: Any, verb: str, router: str, **what: str) -> tuple[int, Any]:
@@ -42,8 +40,8 @@ def test_a_router_joins_subnets_and_stays_while_it_does(other: Any, subnet: dict
     assert (port["device_owner"], port["device_id"]) == ("network:router_interface", router["id"])
     assert port["fixed_ips"][0]["ip_address"] == "10.5.0.1"
     assert _interface(other, "add", router["id"], subnet_id=subnet["id"])[0] == 400
-    assert _kind(other.call("DELETE", f"/routers/{router['id']}")) == (409, "RouterInUse")
-    assert _kind(other.call("DELETE", f"/ports/{port['id']}")) == (409, "ServicePortInUse")
+    assert get_error(other.call("DELETE", f"/routers/{router['id']}")) == (409, "RouterInUse")
+    assert get_error(other.call("DELETE", f"/ports/{port['id']}")) == (409, "ServicePortInUse")
     assert _interface(other, "remove", router["id"], subnet_id=subnet["id"])[0] == 200
     assert _interface(other, "remove", router["id"], subnet_id=subnet["id"])[0] == 404
     assert other.call("DELETE", f"/routers/{router['id']}")[0] == 204
@@ -53,7 +51,7 @@ def test_a_port_can_be_an_interface_and_invalid_requests_are_rejected(other: Any
     router = other.make("router")["id"]
     port = other.make("port", network_id=subnet["network_id"])["id"]
     assert _interface(other, "add", router, port_id=port)[1]["port_id"] == port
-    assert _kind(_interface(other, "add", router, port_id=port)) == (409, "PortInUse")
+    assert get_error(_interface(other, "add", router, port_id=port)) == (409, "PortInUse")
     for wish in ({}, {"subnet_id": subnet["id"], "port_id": port}, {"bogus": "x"}):
         assert _interface(other, "add", router, **wish)[0] == 400
     assert _interface(other, "add", router, subnet_id=SERVER)[0] == 404
@@ -76,7 +74,7 @@ def test_a_floating_ip_needs_a_router_and_follows_its_port(
     port = other.make("port", network_id=subnet["network_id"])
     free = other.make("floatingip", floating_network_id=public)
     assert (free["status"], free["port_id"]) == ("DOWN", None)
-    assert _kind(other.put("floatingip", free["id"], port_id=port["id"])) == (
+    assert get_error(other.put("floatingip", free["id"], port_id=port["id"])) == (
         404,
         "ExternalGatewayForFloatingIPNotFound",
     )
@@ -88,13 +86,13 @@ def test_a_floating_ip_needs_a_router_and_follows_its_port(
         port["fixed_ips"][0]["ip_address"],
         router,
     )
-    assert _kind(_interface(other, "remove", router, subnet_id=subnet["id"])) == (
+    assert get_error(_interface(other, "remove", router, subnet_id=subnet["id"])) == (
         409,
         "RouterInterfaceInUseByFloatingIP",
     )
     assert other.put("router", router, external_gateway_info=None)[0] == 409
     second = other.make("floatingip", floating_network_id=public)["id"]
-    assert _kind(other.put("floatingip", second, port_id=port["id"])) == (409, "FloatingIPPortAlreadyAssociated")
+    assert get_error(other.put("floatingip", second, port_id=port["id"])) == (409, "FloatingIPPortAlreadyAssociated")
     assert [row["id"] for row in other.get(f"/floatingips?port_id={port['id']}")["floatingips"]] == [free["id"]]
     assert demo.call("GET", f"/floatingips/{free['id']}")[0] == 404
     assert other.put("floatingip", free["id"], port_id=None)[1]["floatingip"]["status"] == "DOWN"
@@ -131,7 +129,7 @@ def test_the_first_use_makes_the_default_group_with_four_rules(other: Any, admin
     assert [(group["name"], len(group["security_group_rules"])) for group in groups] == [("default", 4)]
     assert len(other.get("/security-groups")["security_groups"]) == 1
     key = groups[0]["id"]
-    assert _kind(other.call("DELETE", f"/security-groups/{key}")) == (409, "SecurityGroupCannotRemoveDefault")
+    assert get_error(other.call("DELETE", f"/security-groups/{key}")) == (409, "SecurityGroupCannotRemoveDefault")
     assert other.put("security_group", key, name="x")[0] == 409
     assert other.call("POST", "/security-groups", {"security_group": {"name": "default"}})[0] == 409
     assert admin.call("DELETE", f"/security-groups/{key}")[0] == 204
@@ -148,7 +146,7 @@ def test_a_new_group_lets_everything_out_and_stays_while_a_port_has_it(other: An
     group = other.make("security_group", name="web")
     assert [rule["direction"] for rule in group["security_group_rules"]] == ["egress", "egress"]
     port = other.make("port", network_id=other.make("network")["id"], security_groups=[group["id"]])["id"]
-    assert _kind(other.call("DELETE", f"/security-groups/{group['id']}")) == (409, "SecurityGroupInUse")
+    assert get_error(other.call("DELETE", f"/security-groups/{group['id']}")) == (409, "SecurityGroupInUse")
     other.call("DELETE", f"/ports/{port}")
     assert other.call("DELETE", f"/security-groups/{group['id']}")[0] == 204
 
@@ -166,7 +164,7 @@ def test_an_equal_rule_is_a_conflict(other: Any, admin: Any) -> None:
     rule = other.make("security_group_rule", **body)
     assert (rule["ethertype"], rule["project_id"], rule["remote_ip_prefix"]) == ("IPv4", "pother", "0.0.0.0/0")
     same = body | {"protocol": "6", "remote_ip_prefix": None}
-    assert _kind(other.call("POST", "/security-group-rules", {"security_group_rule": same})) == (
+    assert get_error(other.call("POST", "/security-group-rules", {"security_group_rule": same})) == (
         409,
         "SecurityGroupRuleExists",
     )
@@ -182,7 +180,7 @@ def test_a_range_is_shown_as_it_was_given_and_without_the_bits_of_a_host(other: 
     rule = other.make("security_group_rule", **body, remote_ip_prefix="192.0.2.7/24")
     assert (rule["remote_ip_prefix"], rule["normalized_cidr"]) == ("192.0.2.7/24", "192.0.2.0/24")
     same = {"security_group_rule": body | {"remote_ip_prefix": "192.0.2.0/24"}}
-    assert _kind(other.call("POST", "/security-group-rules", same)) == (409, "SecurityGroupRuleExists")
+    assert get_error(other.call("POST", "/security-group-rules", same)) == (409, "SecurityGroupRuleExists")
 
 
 @pytest.mark.parametrize(

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kilonova.conf.load import load
 from kilonova.wiring.placement import create_placement_app
 from tests.databases import create_sqlite
 from tests.http.placement.conftest import PlacementClient
+from tests.support.config import load_config
 
 Make = Callable[..., PlacementClient]
 
@@ -22,10 +22,11 @@ def service(tmp_path: Path) -> Iterator[Make]:
     database = create_sqlite(tmp_path / "placement.db", "placement")
 
     def make(text: str = "", **headers: str) -> PlacementClient:
-        path = tmp_path / "kilonova.conf"
-        path.write_text("[api]\nauth_strategy = noauth2\n" + text)
         return _FixedHeadersClient(
-            create_placement_app(load([path], application="placement", warn=False), database), headers
+            create_placement_app(
+                load_config(tmp_path, "[api]\nauth_strategy = noauth2\n" + text, application="placement"), database
+            ),
+            headers,
         )
 
     yield make

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from kilonova.conf.load import load
 from kilonova.core import ids
 from kilonova.placement.api import candidate_query
 from kilonova.placement.store.db_sync import prepare
@@ -19,6 +18,7 @@ from kilonova.sql.engine import Database
 from kilonova.wiring.placement import create_placement_app
 from tests.http.placement.conftest import PlacementClient, allocation
 from tests.support.api_client import Response
+from tests.support.config import load_config
 from tests.unit.core.metric_values import values
 
 pytestmark = pytest.mark.slow(sample=2)
@@ -54,10 +54,13 @@ def make(tmp_path: Path, database: Database) -> Make:
     """Makes a service as a configuration file says."""
 
     def service(text: str = "") -> AdminClient:
-        path = tmp_path / "kilonova.conf"
-        path.write_text("[api]\nauth_strategy = noauth2\n" + text)
         return AdminClient(
-            _at_root(create_placement_app(load([path], application="placement", warn=False), database)), who=None
+            _at_root(
+                create_placement_app(
+                    load_config(tmp_path, "[api]\nauth_strategy = noauth2\n" + text, application="placement"), database
+                )
+            ),
+            who=None,
         )
 
     return service

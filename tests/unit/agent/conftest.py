@@ -7,6 +7,7 @@ import pytest
 
 from kilonova.bus.in_process import LocalBus
 from tests.unit.agent.fakes import InlineExecutor, Placement
+from tests.unit.agent.one_cell import Cloud
 
 
 @pytest.fixture
@@ -24,3 +25,10 @@ def bus() -> Iterator[LocalBus]:
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
     return tmp_path / "agent"
+
+
+@pytest.fixture
+def cloud(directory: Path, bus: LocalBus, placement: Placement) -> Cloud:
+    made = Cloud(directory, bus, placement)
+    made.conduct()
+    return made

@@ -32,6 +32,8 @@ from kilonova.virt.host import Usage
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.hardware import Hardware, HardwareInvalid
 from kilonova.virt.simulated.settings import SimulatedSettings, Sizes
+from tests.support.concurrency import run_threads
+from tests.unit.scheduler.numa_hosts import gpus
 
 HOST = "sim-0001"
 HARDWARE = Hardware(2, 2, 1, ((2048, 512),), (("gpu", 2), ("nic", 1)))
@@ -76,10 +78,6 @@ def guest(vcpus: int = 2, *, requests: tuple[PciRequest, ...] = (), **specs: str
     )
 
 
-def gpu(count: int = 1) -> tuple[PciRequest, ...]:
-    return (PciRequest("r", count, ({"vendor_id": "10de", "product_id": "20b5"},), "gpu"),)
-
-
 def spawn(driver: SimulatedDriver, claims: Claims, wanted: GuestSpec, host: str = HOST) -> GuestSpec:
     with claims.claim(host, wanted, {}) as made:
         driver.start(host, made)
@@ -102,7 +100,7 @@ def free(claims: Claims) -> dict[str, int]:
 
 
 def test_guests_get_cpus_and_devices_of_their_own_and_give_them_back(driver: SimulatedDriver, claims: Claims) -> None:
-    first, second = (spawn(driver, claims, guest(2, requests=gpu(), cpu_policy="dedicated")) for _ in range(2))
+    first, second = (spawn(driver, claims, guest(2, requests=gpus(), cpu_policy="dedicated")) for _ in range(2))
     taken = [{host for _, host in load_guest(made.numa_topology).cells[0].pinning} for made in (first, second)]
     assert not taken[0] & taken[1]
     assert pinned(claims) == sorted(taken[0] | taken[1])
@@ -122,18 +120,18 @@ def test_a_guest_that_wants_nothing_gets_nothing(driver: SimulatedDriver, claims
 
 
 def test_a_repeated_spawn_has_what_it_had(driver: SimulatedDriver, claims: Claims) -> None:
-    wanted = guest(2, requests=gpu(), cpu_policy="dedicated")
+    wanted = guest(2, requests=gpus(), cpu_policy="dedicated")
     assert spawn(driver, claims, wanted) == spawn(driver, claims, wanted)
     assert len(pinned(claims)) == 2
 
 
 def test_what_is_held_survives_the_agent_and_the_driver(tmp_path: Path) -> None:
     first = build_driver(tmp_path)
-    made = spawn(first, Claims(first, SETTINGS), guest(2, requests=gpu(), cpu_policy="dedicated"))
+    made = spawn(first, Claims(first, SETTINGS), guest(2, requests=gpus(), cpu_policy="dedicated"))
     second = build_driver(tmp_path)  # and the first was not closed: it was killed
     claims = Claims(second, SETTINGS)
     assert len(pinned(claims)) == 2
-    assert spawn(second, claims, guest(2, requests=gpu())).pci_devices != made.pci_devices
+    assert spawn(second, claims, guest(2, requests=gpus())).pci_devices != made.pci_devices
 
 
 def test_a_claim_that_does_not_fit_is_refused_and_another_host_may_be_tried(
@@ -143,7 +141,7 @@ def test_a_claim_that_does_not_fit_is_refused_and_another_host_may_be_tried(
         spawn(driver, claims, guest(8, cpu_policy="dedicated"))
     assert not isinstance(caught.value, GuestAborted | Invalid), "an error of these kinds would end the build"
     with pytest.raises(ClaimRefused, match="it has 2 free devices of gpu, wanted 3"):
-        spawn(driver, claims, guest(requests=gpu(3)))
+        spawn(driver, claims, guest(requests=gpus(3)))
     assert driver.guests(HOST) == []
 
 
@@ -165,11 +163,7 @@ def test_builds_at_the_same_time_get_different_cpus(driver: SimulatedDriver, cla
             meet.wait(60)  # all four are under way, and none is with the driver yet
             driver.start(HOST, one)
 
-    threads = [threading.Thread(target=build) for _ in range(4)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=build) for _ in range(4)])
     cpus = [host for one in made for _, host in load_guest(one.numa_topology).cells[0].pinning]
     assert len(set(cpus)) == 12 == len(cpus)
     assert pinned(claims) == sorted(cpus)
@@ -261,7 +255,7 @@ def test_a_wrong_cpu_set_is_named(driver: SimulatedDriver, options: dict[str, st
 
 def test_a_claim_names_the_devices_that_stay_with_their_host_driver(driver: SimulatedDriver) -> None:
     specs = parse_specs(['[{"address": "80:00.0"}, {"vendor_id": "10de", "managed": "no"}]'])
-    with Claims(driver, AgentSettings(device_spec=specs)).claim(HOST, guest(requests=gpu(2))) as claimed:
+    with Claims(driver, AgentSettings(device_spec=specs)).claim(HOST, guest(requests=gpus(2))) as claimed:
         assert (len(claimed.pci_devices), claimed.unmanaged_pci_devices) == (2, ("0000:81:00.0",))
 
 
@@ -297,7 +291,7 @@ def test_hardware_that_cannot_be_is_refused(tmp_path: Path, hardware: Hardware) 
 def test_a_guest_does_not_start_with_a_device_that_the_host_does_not_offer(driver, claims):
     """An alias for a resource class names no model, and after a reboot another device has the guest's address."""
     any_device = spawn(driver, claims, guest(requests=(PciRequest("r", 1, ({"vendor_id": "10de"},), "gpu"),)))
-    one_model = spawn(driver, claims, guest(requests=gpu()))
+    one_model = spawn(driver, claims, guest(requests=gpus()))
     changed = Claims(driver, dataclasses.replace(SETTINGS, device_spec=parse_specs(('{"vendor_id": "8086"}',))))
     ticket = Mock(host=HOST, server=any_device.uuid)
     commands.power(driver, changed, Power(ticket, "running"))

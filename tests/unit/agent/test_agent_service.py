@@ -26,13 +26,6 @@ from tests.unit.agent.one_cell import RARELY, Cloud, beat
 
 
 @pytest.fixture
-def cloud(directory: Path, bus: LocalBus, placement: Placement) -> Cloud:
-    made = Cloud(directory, bus, placement)
-    made.conduct()
-    return made
-
-
-@pytest.fixture
 def agent(cloud: Cloud) -> Iterator[Agent]:
     made = cloud.agent()
     made._stop_serving = cloud.bus.serve("agent", made.handlers(), address=made.id)

@@ -23,7 +23,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.wiring import agent as agent_wiring
 from tests.support.waiting import TIMEOUT, wait_until
 from tests.unit.agent.fakes import spawn
-from tests.unit.agent.one_cell import Cloud, beat
+from tests.unit.agent.one_cell import beat
 
 HOST = "sim-0001"
 OFTEN = AgentSettings(report_interval=0.01)
@@ -55,13 +55,6 @@ class Driver(SimulatedDriver):
 
     def host_faults(self):
         return self.faults
-
-
-@pytest.fixture
-def cloud(directory, bus, placement):
-    made = Cloud(directory, bus, placement)
-    made.conduct()
-    return made
 
 
 @pytest.fixture

@@ -22,6 +22,7 @@ from kilonova.core.errors import Conflict, KilonovaError, NotFound
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec, Selection
 from kilonova.sql.engine import Database
 from tests.rabbitmq import remove_queues
+from tests.support.concurrency import run_threads
 
 WAIT = 5.0
 
@@ -70,11 +71,7 @@ def open_rabbit_pair(request: pytest.FixtureRequest) -> BusPair:
         return opened[-1]
 
     def close() -> None:
-        closing = [threading.Thread(target=bus.close) for bus in opened]
-        for thread in closing:
-            thread.start()
-        for thread in closing:
-            thread.join()
+        run_threads([threading.Thread(target=bus.close) for bus in opened])
         remove_queues(url, {name for bus in opened for name in bus.queues})
 
     # The queue of an address outlives its server, so that what is sent to it over a restart is kept.

@@ -16,9 +16,10 @@ import pytest
 from kilonova.bus import notifications
 from kilonova.bus.notification_sender import Notification
 from kilonova.bus.notifications import Notifications, from_conf
-from kilonova.conf.load import ConfigError, load
+from kilonova.conf.load import ConfigError
 from kilonova.core.context import Context
 from tests.rabbitmq import virtual_host
+from tests.support.config import load_config
 
 EVENT, WHO = "thing.done", "nova-thing:h1"
 
@@ -43,9 +44,7 @@ class RecordingSender:
 
 
 def configured(tmp_path: Path, text: str, **options: Any) -> Any:
-    file = tmp_path / "kilonova.conf"
-    file.write_text(text)
-    return load([file], options, warn=False)
+    return load_config(tmp_path, text, options)
 
 
 def send_notification(to: Notifications, number: int = 1, *, versioned: bool = True) -> None:

@@ -17,6 +17,7 @@ from kilonova.clients.auth import (
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
 from kilonova.conf.load import load
 from kilonova.http.transport import WsgiTransport
+from tests.support.config import load_config
 from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 from tests.unit.http import fake_keystone
 from tests.unit.http.fake_keystone import URL, Keystone, token
@@ -69,17 +70,11 @@ def test_an_unreachable_identity_service_is_unavailable(tokens: ServiceTokens, k
         tokens.headers()
 
 
-def configured(text: str, tmp_path: Any) -> Any:
-    path = tmp_path / "kilonova.conf"
-    path.write_text(text)
-    return load([path], warn=False)
-
-
 LOGIN = f"auth_type = password\nauth_url = {URL}\nusername = nova\npassword = secret\nproject_name = service\n"
 
 
 def test_credentials_come_from_the_first_group_that_has_them(keystone: Keystone, tmp_path: Any) -> None:
-    conf = configured(f"[service_user]\n{LOGIN}", tmp_path)
+    conf = load_config(tmp_path, f"[service_user]\n{LOGIN}")
     found = load_service_tokens(conf, ("placement", "service_user"), WsgiTransport(keystone))
     assert found.headers() == {"X-Auth-Token": "service-1"}
 
@@ -108,12 +103,12 @@ def test_no_credentials_at_all_names_the_groups_to_set(keystone: Keystone) -> No
 def test_the_address_is_the_configured_one_or_the_catalogs(
     text: str, group: str, expected: str, tokens: ServiceTokens, keystone: Keystone, tmp_path: Any
 ) -> None:
-    client = create_rest_client(configured(text, tmp_path), group, WsgiTransport(keystone), tokens)
+    client = create_rest_client(load_config(tmp_path, text), group, WsgiTransport(keystone), tokens)
     assert client.url("/x") == f"{expected}/x"
 
 
 def test_the_name_in_catalog_info_must_match(tokens, keystone, tmp_path):
-    conf = configured("[cinder]\ncatalog_info = volumev3:another:publicURL\n", tmp_path)
+    conf = load_config(tmp_path, "[cinder]\ncatalog_info = volumev3:another:publicURL\n")
     with pytest.raises(EndpointNotFound):
         create_rest_client(conf, "cinder", WsgiTransport(keystone), tokens).url("/x")
 

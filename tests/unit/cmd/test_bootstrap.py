@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import socket
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,6 +23,7 @@ from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.tables import ENDPOINTS, REGIONS, SERVICES
 from kilonova.http.server.server import HttpServer
 from kilonova.sql.engine import Database
+from tests.ports import free_port
 
 PASSWORD = "admin-pw"
 COMPUTE, PLACEMENT = "http://127.0.0.1:8774/v2.1", "http://127.0.0.1:8778"
@@ -31,15 +31,9 @@ URLS = ("--compute-url", COMPUTE, "--placement-url", PLACEMENT)
 Bootstrap = Callable[..., tuple[list[str], str]]
 
 
-def closed_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 @pytest.fixture
 def nowhere() -> str:
-    return f"http://127.0.0.1:{closed_port()}"
+    return f"http://127.0.0.1:{free_port()}"
 
 
 class WritableCatalogApp:

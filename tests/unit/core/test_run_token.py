@@ -10,6 +10,7 @@ import pytest
 
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
+from tests.support.concurrency import run_threads
 
 pytestmark = pytest.mark.integration
 LONG = 20.0  # seconds, more than any machine needs
@@ -61,11 +62,7 @@ def test_one_thread_at_a_time_holds_the_token(monkeypatch: pytest.MonkeyPatch) -
                 with guard:
                     inside -= 1
 
-    threads = [threading.Thread(target=work) for _ in range(4)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=work) for _ in range(4)])
     assert most == 1
 
 

@@ -13,6 +13,7 @@ from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.db.queries import decisions
 from kilonova.db.queries.decisions import DecisionFilter
 from kilonova.sql.engine import Database
+from tests.support.concurrency import run_threads
 
 AT = datetime(2026, 1, 1, 12)
 
@@ -100,11 +101,7 @@ def test_several_schedulers_write_and_prune_at_once(api: Database) -> None:
         except BaseException as error:
             failed.append(error)
 
-    threads = [threading.Thread(target=write, args=(f"s{number}",)) for number in range(3)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=write, args=(f"s{number}",)) for number in range(3)])
     assert failed == []
     decisions.prune(api, 10, None)
     assert 0 < len(numbers(api)) <= 10

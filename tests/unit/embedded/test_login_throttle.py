@@ -7,6 +7,7 @@ import threading
 import pytest
 
 from kilonova.embedded.identity.login_throttle import LoginThrottle, TooManyWrongPasswords, user_account
+from tests.support.concurrency import run_threads
 
 SOMEBODY = user_account("somebody")
 
@@ -47,11 +48,7 @@ def test_guesses_sent_at_the_same_time_are_no_more_than_others() -> None:
         except TooManyWrongPasswords:
             answers.append(None)
 
-    threads = [threading.Thread(target=guess, args=(False,)) for _ in range(20)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=guess, args=(False,)) for _ in range(20)])
     assert (answers.count(False), answers.count(None)) == (10, 10)
 
 

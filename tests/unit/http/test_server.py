@@ -12,6 +12,7 @@ import pytest
 
 from kilonova.core import clock
 from kilonova.http.server.server import HttpServer
+from tests.ports import free_port
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
@@ -33,8 +34,7 @@ class App:
 
 @pytest.fixture
 def port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return int(free.getsockname()[1])
+    return free_port()
 
 
 @pytest.fixture

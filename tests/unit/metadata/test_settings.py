@@ -7,14 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.conf.load import ConfigError, load
+from kilonova.conf.load import ConfigError
 from kilonova.metadata.settings import MetadataSettings, from_conf
+from tests.support.config import load_config
 
 
 def settings(tmp_path: Path, text: str) -> MetadataSettings:
-    path = tmp_path / "kilonova.conf"
-    path.write_text(text)
-    return from_conf(load([path], warn=False))
+    return from_conf(load_config(tmp_path, text))
 
 
 def test_the_defaults_are_novas(tmp_path: Path) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import threading
 from itertools import pairwise
 from pathlib import Path
@@ -14,18 +13,13 @@ from kilonova.core import clock
 from kilonova.sql import connectivity
 from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable, translate_errors, wait
 from kilonova.sql.engine import Database
-
-
-def closed_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+from tests.ports import free_port
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("dialect", ["postgresql", "mysql"])
 def test_without_patience_a_server_that_is_not_there_is_one_sentence_without_the_password(dialect: str) -> None:
-    database = Database(f"{dialect}://u:secret@127.0.0.1:{closed_port()}/d")
+    database = Database(f"{dialect}://u:secret@127.0.0.1:{free_port()}/d")
     with pytest.raises(DatabaseUnreachable, match=r"[Cc]onnection refused") as refused:
         wait(database)
     assert "secret" not in refused.value.text

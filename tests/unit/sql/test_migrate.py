@@ -15,6 +15,7 @@ from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.sql.types import new_metadata
 from tests.databases import DatabasePool
+from tests.support.concurrency import run_threads
 
 FIRST = """
 import sqlalchemy as sa
@@ -157,11 +158,7 @@ def test_several_may_prepare_one_database_at_once(scripts: Path, database: Datab
             own.dispose()
 
     seeds: list[int] = []
-    threads = [threading.Thread(target=prepare) for _ in range(6)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=prepare) for _ in range(6)])
     assert failures == []
     assert seeds == [1]
 

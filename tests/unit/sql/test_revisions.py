@@ -21,6 +21,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.types import exists_in_dialect
 from tests.databases import CLOUD, EMBEDDED, KINDS
 from tests.deploy.temporary_databases import databases
+from tests.support.concurrency import run_threads
 from tools.migration import DATABASES
 
 pytestmark = pytest.mark.slow(sample=4)
@@ -128,11 +129,7 @@ def test_processes_that_start_at_once_make_a_database_and_its_rows_only_once(
         finally:
             own.dispose()
 
-    threads = [threading.Thread(target=start) for _ in range(6)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=start) for _ in range(6)])
     assert wrong == []
     make(database)
 

@@ -15,6 +15,7 @@ from kilonova.sql.error_kinds import is_unreachable
 from tests.databases import DatabasePool
 from tests.deploy.temporary_databases import SERVERS
 from tests.support.clock import AdjustableClock
+from tests.support.concurrency import run_threads
 
 _HOLD = sa.update(quota_locks).where(quota_locks.c.project_id == sa.bindparam("b")).values(taken=1)
 
@@ -35,11 +36,7 @@ def test_a_deadlock_says_nothing_of_the_database(shared: DatabasePool, kind: str
         except sa.exc.SQLAlchemyError as error:
             wrong.append(error)
 
-    threads = [threading.Thread(target=lock, args=names) for names in (("a", "b"), ("b", "a"))]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=lock, args=names) for names in (("a", "b"), ("b", "a"))])
     assert [is_unreachable(error) for error in wrong] == [False]
 
 

@@ -17,6 +17,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.local_store import LOCK_TIMEOUT
 from kilonova.sql.transient_errors import to_try_again
 from kilonova.sql.write_lock import DatabaseLocked
+from tests.support.concurrency import run_threads
 
 
 @pytest.fixture
@@ -82,11 +83,7 @@ def test_writes_that_others_overtake_all_get_their_turn(database: Database) -> N
         except sa.exc.SQLAlchemyError as error:
             wrong.append(error)
 
-    threads = [threading.Thread(target=work) for _ in range(12)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=work) for _ in range(12)])
     assert wrong == []
 
 

@@ -16,6 +16,7 @@ from kilonova.db.schema_sync import prepare_api
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import RequiredOptionMissing, open_bus
 from kilonova.wiring.region_connections import CellNotMapped, RegionBrokerUnknown, find_own_cell, open_region
+from tests.support.config import load_config
 
 
 def test_a_service_needs_the_address_of_its_broker() -> None:
@@ -31,9 +32,9 @@ def conf(tmp_path: Path) -> Any:
     bootstrap_cells(api, f"sqlite:///{tmp_path}/cell0.db", f"sqlite:///{tmp_path}/cell1.db", "")
     cell_mappings.ensure(api, ids.new_uuid(), "cell2", "", f"sqlite:///{tmp_path}/cell2.db")
     api.dispose()
-    file = tmp_path / "kilonova.conf"
-    file.write_text(f"[api_database]\nconnection = {api.url}\n[database]\nconnection = sqlite:///{tmp_path}/other.db\n")
-    return load([file], warn=False)
+    return load_config(
+        tmp_path, f"[api_database]\nconnection = {api.url}\n[database]\nconnection = sqlite:///{tmp_path}/other.db\n"
+    )
 
 
 def test_a_conductor_of_one_of_several_cells_waits_for_the_region(conf: Any) -> None:

@@ -2,10 +2,10 @@
 
 import pytest
 
-from kilonova.conf.load import load
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import ServiceUsers
+from tests.support.config import load_config
 from tests.support.waiting import advance, wait_until
 from tests.unit.http.fake_keystone import CREDENTIALS, Keystone, token
 
@@ -17,9 +17,14 @@ def keystone():
 
 @pytest.fixture
 def check(keystone, tmp_path):
-    path = tmp_path / "kilonova.conf"
-    path.write_text("[service_user]\n" + "".join(f"{name} = {value}\n" for name, value in CREDENTIALS.items()))
-    made = service_roles.RoleCheck(ServiceUsers(load([path], warn=False), lambda _: WsgiTransport(keystone)))
+    made = service_roles.RoleCheck(
+        ServiceUsers(
+            load_config(
+                tmp_path, "[service_user]\n" + "".join(f"{name} = {value}\n" for name, value in CREDENTIALS.items())
+            ),
+            lambda _: WsgiTransport(keystone),
+        )
+    )
     yield made
     made.stop()
 

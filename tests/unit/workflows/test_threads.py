@@ -21,6 +21,7 @@ from kilonova.workflows.engine.context import AgentAddress, NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step
+from tests.support.concurrency import run_threads
 from tests.support.waiting import wait_until
 from tests.workflows.toy_cloud import untyped
 
@@ -116,11 +117,7 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
 
     for number in range(8):
         engine.wake("cell", f"w{number}")
-    senders = [threading.Thread(target=send, args=(offset,)) for offset in (0, 1)]
-    for thread in senders:
-        thread.start()
-    for thread in senders:
-        thread.join()
+    run_threads([threading.Thread(target=send, args=(offset,)) for offset in (0, 1)])
     wait_until(lambda: api.count("done") == 8)
     assert worst == [1]
     assert calls[0] > 8

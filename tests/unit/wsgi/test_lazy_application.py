@@ -19,6 +19,7 @@ from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.wiring.placement import create_placement_app
 from kilonova.wsgi.lazy_application import VARIABLE, LazyApplication
+from tests.support.concurrency import run_threads
 
 
 @pytest.fixture(autouse=True)
@@ -61,11 +62,7 @@ def ask(app: Any, path: str = "/") -> tuple[int, bytes]:
 def test_it_is_built_once_however_many_ask_first() -> None:
     build = CountingFactory()
     app = LazyApplication("x", build)
-    threads = [threading.Thread(target=ask, args=(app,)) for _ in range(8)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=ask, args=(app,)) for _ in range(8)])
     assert build.count == 1
 
 

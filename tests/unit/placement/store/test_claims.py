@@ -23,6 +23,7 @@ from kilonova.placement.store import allocation_queries, claims
 from kilonova.placement.store.claims import Claim
 from kilonova.placement.store.inventories import Inventory
 from kilonova.placement.store.schema import allocations, consumers, resource_providers
+from tests.support.concurrency import run_threads
 from tests.unit.placement.store.conftest import Store
 
 WRITERS = 8
@@ -37,11 +38,7 @@ def _in_threads(work: Callable[[int], None]) -> list[BaseException]:
         except BaseException as error:
             broken.append(error)
 
-    threads = [threading.Thread(target=run, args=(n,)) for n in range(WRITERS)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=run, args=(n,)) for n in range(WRITERS)])
     return broken
 
 

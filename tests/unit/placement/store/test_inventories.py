@@ -17,6 +17,7 @@ from kilonova.placement.store.claims import Claim, IncompleteConsumer
 from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.inventories import Inventory
 from kilonova.placement.store.reshape import NewInventories
+from tests.support.concurrency import run_threads
 from tests.unit.placement.store.conftest import Store
 
 
@@ -80,11 +81,7 @@ def test_many_make_one_name_and_one_gets_it(store: Store) -> None:
         except BaseException as error:
             outcomes.append(repr(error))
 
-    threads = [threading.Thread(target=make) for _ in range(6)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=make) for _ in range(6)])
     assert sorted(outcomes) == ["made"] + ["refused"] * 5
 
 
@@ -98,11 +95,7 @@ def test_two_moves_that_would_close_a_loop_never_both_happen(store: Store) -> No
                 store.writer.run(lambda tx: providers.update(tx, child, name, parent=(parent,), reparenting=True))
 
         pairs = [(a, b, f"a{n}"), (b, a, f"b{n}")]
-        threads = [threading.Thread(target=move, args=pair) for pair in pairs]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        run_threads([threading.Thread(target=move, args=pair) for pair in pairs])
         with store.database.read() as connection:
             found = [providers.get_by_uuid(connection, uuid) for uuid in (a, b)]
         roots = {one.root_uuid for one in found}

@@ -14,6 +14,7 @@ from kilonova.placement.store.allocation_queries import Usage
 from kilonova.placement.store.allocation_queries import get_project_usages as usages_of
 from kilonova.placement.store.claims import Claim
 from kilonova.placement.store.schema import project_usages as sums
+from tests.support.concurrency import run_threads
 from tests.unit.placement.store.conftest import Store
 
 
@@ -53,11 +54,7 @@ def test_usage_is_exact_after_parallel_claims_and_releases_of_one_project(store:
         except BaseException as error:
             errors.append(error)
 
-    threads = [threading.Thread(target=work) for _ in range(6)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    run_threads([threading.Thread(target=work) for _ in range(6)])
     assert errors == []
     assert usages(store, "p") == {"INSTANCE": Usage(len(left), {"VCPU": 3 * len(left)})}
 
