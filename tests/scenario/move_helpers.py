@@ -65,3 +65,8 @@ def service_of(here: RunningCloud, host: str) -> str:
 def force_down(here: RunningCloud, host: str, down: bool = True) -> None:
     """Set or clear the forced-down flag of a host's compute service."""
     here.admin.at("2.53").ok("PUT", service_of(here, host), {"forced_down": down})
+
+
+def boot_on(here: RunningCloud, host: str, **values: Any) -> str:
+    """Create an ACTIVE server of the administrator on this host, and return its id."""
+    return str(boot(here.admin.at("2.74"), host=host, **values)["id"])

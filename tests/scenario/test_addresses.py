@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.databases import CloudDatabases
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import NETWORK, boot, delete, network
 from tests.support.waiting import wait_until
 
-
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("addresses") / "state", cloud_databases) as made:
-        yield made
+here = cloud_fixture(each_database=True)
 
 
 @pytest.fixture

@@ -16,18 +16,14 @@ from kilonova.http.transport import SocketTransport
 from tests.databases import CloudDatabases
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, create_http_server, settings, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, network, wait_for_status
+from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, network, upload_image, wait_for_status
 
 pytestmark = pytest.mark.slow(sample=2)
 
 
 def own_image(client: ComputeClient) -> str:
     """An image of a user's own, with bytes."""
-    wanted = {"name": "mine", "disk_format": "raw", "container_format": "bare"}
-    made = client.ok("POST", "/images", wanted, service=IMAGE, status=201)["id"]
-    url = f"http://127.0.0.1:8774/image/v2/images/{made}/file"
-    headers = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
-    assert client.transport.send("PUT", url, headers, b"x" * 512)[0] == 204
+    made = upload_image(client, b"x" * 512, name="mine")
     assert client.get(f"/images/{made}", service=IMAGE)["status"] == "active"
     return str(made)
 

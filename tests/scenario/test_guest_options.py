@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +11,7 @@ from kilonova.agent import guest_checks
 from kilonova.agent.settings import AgentSettings
 from kilonova.conf.load import ConfigError, load
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture, start_cloud
 from tests.support.resources import (
     IMAGE,
     act,
@@ -32,10 +31,7 @@ CONFIG = "[DEFAULT]\nforce_config_drive = true\nshutdown_timeout = 7\n[compute]\
 PATCH = {"service": IMAGE, "Content_Type": "application/openstack-images-v2.1-json-patch"}
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("cloud") / "state", config=CONFIG) as cloud:
-        yield cloud
+here = cloud_fixture(config=CONFIG)
 
 
 def has_config_drive(cloud: RunningCloud, server: str) -> tuple[bool, bool]:

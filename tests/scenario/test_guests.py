@@ -15,16 +15,12 @@ from kilonova.cmd.main import main
 from kilonova.core import json
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.store import GuestStore
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import act, boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
-
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("guests") / "state") as made:
-        yield made
+here = cloud_fixture()
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import pytest
 from tests.scenario import scheduler_commands
 from tests.scenario.lab_helpers import add_fault, clear_faults
 from tests.scenario.scheduler_commands import SERVICE, wait_for_decision
-from tests.support.cloud import start_cloud
+from tests.support.cloud import cloud_fixture
 from tests.support.resources import act, boot, create, wait_for_status
 from tests.support.waiting import wait_until
 
@@ -27,10 +27,7 @@ FAULT = "The hypervisor does not answer."
 command = scheduler_commands.command
 
 
-@pytest.fixture
-def here(tmp_path, cloud_databases):
-    with start_cloud(tmp_path / "state", cloud_databases, hosts=2, config=CONFIG) as cloud:
-        yield cloud
+here = cloud_fixture(scope="function", each_database=True, hosts=2, config=CONFIG)
 
 
 @pytest.fixture

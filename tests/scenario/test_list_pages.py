@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
 import msgspec
-import pytest
 
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import build_requests
 from kilonova.sql.engine import Database
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture
 from tests.support.resources import boot, volume, wait_for_volume_status
 from tests.unit.db.sample_rows import server as stored_server
 
-
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    config = "[DEFAULT]\nhost = h\nmy_ip = 127.0.0.9\nstate_path = s\nlog_file = l\n[simulated]\nhosts = 7\n"
-    with start_cloud(tmp_path_factory.mktemp("pages") / "state", config=config + "[api]\nmax_limit = 2\n") as cloud:
-        yield cloud
+here = cloud_fixture(
+    config="[DEFAULT]\nhost = h\nmy_ip = 127.0.0.9\nstate_path = s\nlog_file = l\n[simulated]\nhosts = 7\n"
+    + "[api]\nmax_limit = 2\n"
+)
 
 
 def test_the_options_that_the_command_overrides_are_reported(here: RunningCloud) -> None:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.databases import CloudDatabases
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture
 from tests.support.resources import VOLUME, boot, create, delete, flavor, image, volume
 
 pytestmark = pytest.mark.locking
@@ -20,11 +19,7 @@ IDENTITY = "/identity/v3"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    config = "[application_credential]\nuser_limit = 3\n"
-    with start_cloud(tmp_path_factory.mktemp("quota") / "state", cloud_databases, config=config) as made:
-        yield made
+here = cloud_fixture(each_database=True, config="[application_credential]\nuser_limit = 3\n")
 
 
 @pytest.mark.parametrize(

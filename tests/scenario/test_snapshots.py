@@ -11,7 +11,7 @@ import pytest
 from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import IMAGE, VOLUME, act, boot_bare, wait_for_status
+from tests.support.resources import IMAGE, VOLUME, act, boot_bare, upload_image, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=3)
@@ -27,14 +27,6 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
         yield made
 
 
-def upload(client: ComputeClient, **properties: str) -> str:
-    record = {"name": "own", "disk_format": "raw", "container_format": "bare"} | properties
-    made: str = client.ok("POST", "/images", record, service=IMAGE)["id"]
-    sent = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
-    assert client.transport.send("PUT", f"http://cloud{IMAGE}/images/{made}/file", sent, b"disk")[0] == 204
-    return made
-
-
 def take(client: ComputeClient, server: Any, action: str = "createImage", **body: Any) -> Any:
     made = act(client.at("2.45"), server, action, {"name": "picture"} | body, status=202)["image_id"]
     wait_for_status(client, server, "ACTIVE")
@@ -47,14 +39,14 @@ def names(client: ComputeClient, server: Any) -> list[str]:
 
 def on_volumes(client: ComputeClient, **properties: str) -> Any:
     disk = {"destination_type": "volume", "volume_size": 1}
-    root = disk | {"source_type": "image", "uuid": upload(client, **properties), "boot_index": 0}
+    root = disk | {"source_type": "image", "uuid": upload_image(client, **properties), "boot_index": 0}
     return boot_bare(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
 
 
 @pytest.mark.also_with_threads
 def test_a_snapshot_inherits_properties_and_has_the_disk(here: RunningCloud) -> None:
     demo = here.demo
-    base = upload(demo, os_distro="debian", bittorrent="yes", img_signature="x")
+    base = upload_image(demo, os_distro="debian", bittorrent="yes", img_signature="x")
     server = boot_bare(demo, imageRef=base)
     image = take(demo, server, metadata={"why": "upgrade", "visibility": "public", "owner": "other"})
     wanted = {
@@ -68,7 +60,7 @@ def test_a_snapshot_inherits_properties_and_has_the_disk(here: RunningCloud) -> 
 
 
 def test_the_minimums_of_a_snapshot_must_be_numbers(here: RunningCloud) -> None:
-    server = boot_bare(here.demo, imageRef=upload(here.demo))
+    server = boot_bare(here.demo, imageRef=upload_image(here.demo))
     for key, value in (("min_ram", "much"), ("min_ram", "-1"), ("min_disk", "9" * 20)):
         body = {"createImage": {"name": "s", "metadata": {key: value}}}
         assert key in here.demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
@@ -83,7 +75,7 @@ def test_the_snapshot_of_a_root_volume_has_only_the_requested_min_disk(here: Run
 
 def test_older_microversions_answer_with_a_location_and_count_metadata(here: RunningCloud) -> None:
     demo = here.demo
-    server = boot_bare(demo, imageRef=upload(demo))
+    server = boot_bare(demo, imageRef=upload_image(demo))
     path, backup = f"/servers/{server['id']}/action", {"name": "b", "backup_type": "daily"}
     many = {"createImage": {"name": "many", "metadata": {str(number): "" for number in range(129)}}}
     assert "image service" not in demo.at("2.38").refused(403, "POST", path, many)
@@ -100,16 +92,16 @@ def test_older_microversions_answer_with_a_location_and_count_metadata(here: Run
 
 
 def test_the_owner_of_a_server_sees_the_snapshot_of_an_administrator(here: RunningCloud) -> None:
-    image = take(here.admin, boot_bare(here.demo, imageRef=upload(here.demo)))
+    image = take(here.admin, boot_bare(here.demo, imageRef=upload_image(here.demo)))
     assert here.demo.get(f"/images/{image['id']}", service=IMAGE)["owner"] == here.admin.project
 
 
 def test_rotation_deletes_only_the_projects_oldest_backups_of_the_type(here: RunningCloud) -> None:
     demo = here.demo
-    server = boot_bare(demo, imageRef=upload(demo))
+    server = boot_bare(demo, imageRef=upload_image(demo))
     marks: dict[str, Any] = {"instance_uuid": server["id"], "image_type": "backup", "backup_type": "daily"}
-    upload(here.admin, name="foreign", **marks)
-    upload(demo, **marks | {"name": "protected", "protected": True})
+    upload_image(here.admin, name="foreign", **marks)
+    upload_image(demo, **marks | {"name": "protected", "protected": True})
     for name, kind in (("w", "weekly"), ("1", "daily"), ("2", "daily"), ("3", "daily")):
         take(demo, server, "createBackup", name=name, backup_type=kind, rotation=2)
     assert names(here.admin, server) == ["2", "3", "foreign", "protected", "w"]

@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-import pytest
-
-from tests.databases import CloudDatabases
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import (
     VOLUME,
@@ -21,12 +16,7 @@ from tests.support.resources import (
     wait_for_volume_status,
 )
 
-
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    config = "[DEFAULT]\nreclaim_instance_interval = 3600\n"
-    with start_cloud(tmp_path_factory.mktemp("kept") / "state", cloud_databases, config=config) as made:
-        yield made
+here = cloud_fixture(each_database=True, config="[DEFAULT]\nreclaim_instance_interval = 3600\n")
 
 
 def listed(client: ComputeClient, query: str) -> set[str]:

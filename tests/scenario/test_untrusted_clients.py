@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
@@ -16,16 +15,11 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.http.operation import AnyOp
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
-from tests.support.cloud import RunningCloud, create_remote_transport, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture, create_remote_transport
 from tests.support.compute_client import PASSWORD, ComputeClient
 from tests.support.resources import boot_bare
 
-
-@pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    config = "[oslo_middleware]\nenable_proxy_headers_parsing = true\n"
-    with start_cloud(tmp_path_factory.mktemp("strangers") / "state", config=config) as made:
-        yield made
+cloud = cloud_fixture(config="[oslo_middleware]\nenable_proxy_headers_parsing = true\n")
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.databases import CloudDatabases
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import (
     IMAGE,
@@ -27,10 +26,7 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.slow(sample=3)
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("volumes") / "state", cloud_databases) as made:
-        yield made
+here = cloud_fixture(each_database=True)
 
 
 @pytest.fixture

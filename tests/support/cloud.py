@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import Any, ClassVar
 from unittest import mock
 
+import pytest
+
 from kilonova.all_in_one import up_process
 from kilonova.all_in_one.process_wide_objects import SharedResources
 from kilonova.clients.rest import Transport
@@ -148,6 +150,19 @@ def start_cloud(
             held.write("process.json", {"pid": os.getpid(), "url": cloud.base_url})
             transport = Redirected(SocketTransport(), cloud.base_url)
         yield RunningCloud(cloud, directory, transport, *(login(transport, name, name) for name in ("admin", "demo")))
+
+
+def cloud_fixture(*, scope: str = "module", each_database: bool = False, **options: Any) -> Any:
+    """Return a fixture that provides `start_cloud(…, **options)`. each_database: use the fixture `cloud_databases`."""
+
+    def on_each_database(tmp_path_factory, cloud_databases):
+        with start_cloud(tmp_path_factory.mktemp("cloud") / "state", cloud_databases, **options) as cloud:
+            yield cloud
+
+    def on_sqlite(tmp_path_factory):
+        yield from on_each_database(tmp_path_factory, None)
+
+    return pytest.fixture(on_each_database if each_database else on_sqlite, scope=scope)
 
 
 class _Resources(SharedResources):

@@ -1,11 +1,12 @@
-"""Requests that create, change, await and delete servers and volumes over HTTP."""
+"""Requests that create, change, await and delete servers and other resources over HTTP."""
 
 from typing import Any
 
-from tests.support.compute_client import ComputeClient
+from tests.support.compute_client import BASE, PASSWORD, ComputeClient
 from tests.support.waiting import TIMEOUT, wait_until
 
 VOLUME, NETWORK, IMAGE, PLACEMENT = "/volume/v3", "/networking/v2.0", "/image/v2", "/placement"
+IDENTITY = "/identity/v3"
 Server = str | dict[str, Any]
 """A server's id, or its document."""
 
@@ -57,6 +58,18 @@ def wait_for_status(client: ComputeClient, server: Server, status: str, seconds:
     return shown
 
 
+def wait_for_build(client: ComputeClient, server: Server) -> dict[str, Any]:
+    """Wait until the server is ACTIVE or ERROR, and return it."""
+    path = _get_path(server)
+    return wait_until(lambda: (shown := client.get(path)["server"])["status"] in ("ACTIVE", "ERROR") and shown)
+
+
+def build_server_body(client: ComputeClient, **values: Any) -> dict[str, Any]:
+    """Return the body of a request for a server of the smallest flavor, from the first image."""
+    first = client.get("/images?status=active", service=IMAGE)["images"][0]["id"]
+    return {"server": {"name": "s", "flavorRef": "42", "imageRef": first} | values}
+
+
 def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """A new server that is ACTIVE."""
     return wait_for_status(client, create(client, **values), "ACTIVE")
@@ -66,8 +79,7 @@ def boot_bare(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """A new server without a network, from the first image, that is ACTIVE or ERROR."""
     first = client.get("/images?status=active", service=IMAGE)["images"][0]["id"]
     client = client.at("2.37") if client.version == "2.1" else client
-    path = f"/servers/{create(client, **{'imageRef': first, 'networks': 'none'} | values)}"
-    return wait_until(lambda: (shown := client.get(path)["server"])["status"] in ("ACTIVE", "ERROR") and shown)
+    return wait_for_build(client, create(client, **{"imageRef": first, "networks": "none"} | values))
 
 
 def act(
@@ -111,3 +123,28 @@ def wait_for_volume_status(client: ComputeClient, volume_id: str, status: str) -
 def volume_gone(client: ComputeClient, volume_id: str) -> None:
     """Wait until the volume no longer exists."""
     wait_until(lambda: client.status("GET", f"/volumes/{volume_id}", service=VOLUME) == 404)
+
+
+def attach_volume(client: ComputeClient, server: Server, volume_id: str) -> None:
+    """Attach a volume, and wait until it is in use."""
+    client.ok("POST", f"{_get_path(server)}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume_id}})
+    wait_for_volume_status(client, volume_id, "in-use")
+
+
+def upload_image(client: ComputeClient, data: bytes = b"disk", **properties: Any) -> str:
+    """Create a raw image with this data, and return its id."""
+    record = {"name": "other", "disk_format": "raw", "container_format": "bare"} | properties
+    made = client.ok("POST", "/images", record, service=IMAGE, status=201)["id"]
+    headers = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
+    assert client.transport.send("PUT", f"{BASE}{IMAGE}/images/{made}/file", headers, data)[0] == 204
+    return str(made)
+
+
+def create_user(admin: ComputeClient, name: str, role: str = "member", project: str = "") -> tuple[str, str]:
+    """Create a user with a role in a project, by default a new one of the same name. Return the ids of both."""
+    values = {"name": name, "domain_id": "default"}
+    user = admin.ok("POST", "/users", {"user": values | {"password": PASSWORD}}, service=IDENTITY)["user"]["id"]
+    project = project or admin.ok("POST", "/projects", {"project": values}, service=IDENTITY)["project"]["id"]
+    role_id = admin.get(f"/roles?name={role}", service=IDENTITY)["roles"][0]["id"]
+    admin.ok("PUT", f"/projects/{project}/users/{user}/roles/{role_id}", service=IDENTITY)
+    return user, project

@@ -7,6 +7,7 @@ from itertools import count
 from kilonova.clients.rest import Transport
 from tests.contract.roles.tables import ROLES
 from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.resources import create_user
 
 SERVICE_PASSWORD = "service-secret"
 IDENTITY = "/identity/v3"
@@ -31,10 +32,7 @@ class Accounts:
         self._transport = transport
         admin, demo = login(transport, "admin", "admin"), login(transport, "demo", "demo")
         for name in ("reader", "manager"):
-            user = {"user": {"name": name, "domain_id": "default", "password": PASSWORD}}
-            made = admin.ok("POST", "/users", user, service=IDENTITY)["user"]["id"]
-            role = admin.get(f"/roles?name={name}", service=IDENTITY)["roles"][0]["id"]
-            admin.ok("PUT", f"/projects/{demo.project}/users/{made}/roles/{role}", service=IDENTITY)
+            create_user(admin, name, name, demo.project)
         self.login()
 
     def login(self) -> None:

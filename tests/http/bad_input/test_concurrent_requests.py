@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from tests.support.api_client import Response
-from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import create_user
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
@@ -30,11 +31,7 @@ def count_statuses(answers: list[Response]) -> dict[int, int]:
 @pytest.fixture(scope="module")
 def crowd(admin: ComputeClient) -> ComputeClient:
     """A member of a dedicated project, whose quotas the tests of this module exhaust."""
-    values = {"name": "crowd", "domain_id": "default"}
-    user = admin.ok("POST", "/v3/users", {"user": values | {"password": PASSWORD}}, service="/identity")["user"]["id"]
-    project = admin.ok("POST", "/v3/projects", {"project": values}, service="/identity")["project"]["id"]
-    role = admin.get("/v3/roles?name=member", service="/identity")["roles"][0]["id"]
-    admin.ok("PUT", f"/v3/projects/{project}/users/{user}/roles/{role}", service="/identity")
+    create_user(admin, "crowd")
     return login(admin.transport, "crowd", "crowd").at("2.60")
 
 

@@ -25,7 +25,7 @@ from tests.http.bad_input.existing_resources import ExistingResources
 from tests.http.bad_input.list_requests import send_request
 from tests.http.bad_input.request_bodies import FieldPath, build_minimal_value, iter_field_paths, with_value
 from tests.http.bad_input.services import TARGETS, Case, Target
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)]
 
@@ -49,10 +49,7 @@ def cloud_databases(request: pytest.FixtureRequest, shared: DatabasePool) -> Clo
     return shared.cloud_databases(str(request.param))
 
 
-@pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("extreme") / "state", cloud_databases, hosts=4) as running:
-        yield running
+cloud = cloud_fixture(each_database=True, hosts=4)
 
 
 @pytest.fixture(scope="module")

@@ -9,8 +9,8 @@ import pytest
 
 from tests.http.bad_input.list_requests import LISTS, by_service, send_request
 from tests.http.bad_input.services import TARGETS, Target
-from tests.support.compute_client import BASE, PASSWORD, ComputeClient, login
-from tests.support.resources import boot_bare
+from tests.support.compute_client import BASE, ComputeClient, login
+from tests.support.resources import boot_bare, create_user
 
 
 def path_for_demo(target: Target) -> str:
@@ -82,16 +82,6 @@ def test_a_revoked_token_is_refused_by_every_service_at_once(demo: ComputeClient
     assert statuses(mine) == all_of(401)
 
 
-def member(admin: ComputeClient, name: str) -> tuple[str, str]:
-    """(user, project) of a new member of a new project, both of this name."""
-    values = {"name": name, "domain_id": "default"}
-    user = admin.ok("POST", "/v3/users", {"user": values | {"password": PASSWORD}}, service="/identity")["user"]["id"]
-    project = admin.ok("POST", "/v3/projects", {"project": values}, service="/identity")["project"]["id"]
-    role = admin.get("/v3/roles?name=member", service="/identity")["roles"][0]["id"]
-    admin.ok("PUT", f"/v3/projects/{project}/users/{user}/roles/{role}", service="/identity")
-    return user, project
-
-
 GONE = {
     "project deleted": ("DELETE", "/v3/projects/{project}", None),
     "project disabled": ("PATCH", "/v3/projects/{project}", {"project": {"enabled": False}}),
@@ -104,7 +94,7 @@ GONE = {
 @pytest.mark.parametrize("how", GONE)
 def test_the_token_of_an_account_that_ended_is_refused_by_every_service(how: str, admin: ComputeClient) -> None:
     name = how.replace(" ", "-")
-    user, project = member(admin, name)
+    user, project = create_user(admin, name)
     theirs = login(admin.transport, name, name)
     assert is_token_accepted(theirs)
     method, path, body = GONE[how]
@@ -113,7 +103,7 @@ def test_the_token_of_an_account_that_ended_is_refused_by_every_service(how: str
 
 
 def test_removing_a_role_invalidates_the_token(admin: ComputeClient) -> None:
-    user, project = member(admin, "unassigned")
+    user, project = create_user(admin, "unassigned")
     theirs = login(admin.transport, "unassigned", "unassigned")
     assert is_token_accepted(theirs)
     role = admin.get("/v3/roles?name=member", service="/identity")["roles"][0]["id"]

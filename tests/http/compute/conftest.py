@@ -14,8 +14,8 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.wiring.process_components import Cloud
 from tests.support.cloud import start_cloud
-from tests.support.compute_client import PASSWORD, ComputeClient, login
-from tests.support.resources import boot_bare, delete
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import boot_bare, create_user, delete
 
 
 @pytest.fixture(scope="module")
@@ -68,10 +68,7 @@ def alt(transport: WsgiTransport) -> ComputeClient:
 @pytest.fixture(scope="module")
 def reader(transport: WsgiTransport, admin: ComputeClient, demo: ComputeClient) -> ComputeClient:
     """A user with the reader role in the project demo."""
-    user = {"user": {"name": "reader", "domain_id": "default", "password": PASSWORD}}
-    made = admin.ok("POST", "/v3/users", user, service="/identity")["user"]["id"]
-    role = admin.get("/v3/roles?name=reader", service="/identity")["roles"][0]["id"]
-    admin.ok("PUT", f"/v3/projects/{demo.project}/users/{made}/roles/{role}", service="/identity")
+    create_user(admin, "reader", "reader", demo.project)
     return login(transport, "reader", "demo")
 
 

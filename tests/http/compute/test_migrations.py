@@ -11,8 +11,8 @@ import pytest
 from kilonova.core import ids
 from kilonova.db.cell_schema import migrations
 from kilonova.sql.engine import Database
-from tests.support.compute_client import PASSWORD, ComputeClient, login
-from tests.support.resources import boot_bare, delete
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import boot_bare, create_user, delete
 
 Record = dict[str, Any]
 HOSTS = {
@@ -55,11 +55,7 @@ def records(demo: ComputeClient, alt: ComputeClient, moved: str, cell: Database)
 @pytest.fixture(scope="module")
 def manager(admin: ComputeClient, demo: ComputeClient) -> ComputeClient:
     """Somebody who manages the project demo."""
-    identity = "/identity"
-    user = {"user": {"name": "demo-manager", "domain_id": "default", "password": PASSWORD}}
-    made = admin.ok("POST", "/v3/users", user, service=identity)["user"]["id"]
-    role = admin.get("/v3/roles?name=manager", service=identity)["roles"][0]["id"]
-    admin.ok("PUT", f"/v3/projects/{demo.project}/users/{made}/roles/{role}", service=identity)
+    create_user(admin, "demo-manager", "manager", demo.project)
     return login(admin.transport, "demo-manager", "demo")
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, build_server_body, delete
 
 LASTING = {"cores", "instances", "key_pairs", "metadata_items", "ram"}
 GROUPS = {"server_groups", "server_group_members"}
@@ -177,12 +177,6 @@ def test_limits_of_another_project_are_the_administrators_to_see(
     demo.at("2.75").refused(400, "GET", "/limits?reserved=1")
 
 
-def server_with(demo: ComputeClient, **values: Any) -> dict[str, Any]:
-    """A request for a server of the smallest flavor."""
-    image = demo.get("/v2/images?status=active", service="/image")["images"][0]["id"]
-    return {"server": {"name": "s", "flavorRef": "42", "imageRef": image} | values}
-
-
 FILE = {"path": "/etc/motd", "contents": "aGVsbG8="}
 
 
@@ -199,7 +193,7 @@ def test_the_limits_of_class_project_and_user_hold_for_what_comes_with_a_new_ser
     admin: ComputeClient, demo: ComputeClient, path: str, resource: str, limit: int, values: dict[str, Any]
 ) -> None:
     default = demo.get(path)["quota_set"][resource]
-    too_much = server_with(demo, **values)
+    too_much = build_server_body(demo, **values)
     admin.ok("PUT", "/os-quota-class-sets/default", {"quota_class_set": {resource: limit}})
     demo.refused(403, "POST", "/servers", too_much)
     change(admin, path, **{resource: limit + 1})
@@ -213,10 +207,10 @@ def test_a_refusal_names_the_limit_that_was_hit_the_users_or_the_projects(
     admin: ComputeClient, demo: ComputeClient, path: str
 ) -> None:
     change(admin, f"{path}?user_id={demo.user}", instances=0)
-    said = demo.refused(403, "POST", "/servers", server_with(demo))
+    said = demo.refused(403, "POST", "/servers", build_server_body(demo))
     assert "of the user's 0 instances" in said
     assert f"nova quota-update --user {demo.user} --instances <number> {demo.project}" in said
     change(admin, path, instances=0, force=True)
-    said = demo.refused(403, "POST", "/servers", server_with(demo))
+    said = demo.refused(403, "POST", "/servers", build_server_body(demo))
     assert "of 0 instances" in said
     assert f"openstack quota set --instances <number> {demo.project}" in said

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, build_server_body, delete
 
 REGISTERED = {"servers": 2, "class:VCPU": 3, "server_key_pairs": 1, "server_groups": 0, "server_metadata_items": 1}
 
@@ -19,7 +18,7 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ComputeC
     """An administrator and a member in a cloud with these limits."""
     config = "[quota]\ndriver = nova.quota.UnifiedLimitsDriver\n"
     with start_cloud(tmp_path_factory.mktemp("state"), hosts=1, config=config) as cloud:
-        refused = cloud.demo.refused(403, "POST", "/servers", new_server(cloud.demo))
+        refused = cloud.demo.refused(403, "POST", "/servers", build_server_body(cloud.demo))
         assert "already used 0 of 0 servers" in refused, "a resource that needs a limit has none without one"
         for name, limit in REGISTERED.items():
             row = {"service_id": compute(cloud.admin), "resource_name": name, "default_limit": limit}
@@ -32,17 +31,12 @@ def compute(admin: ComputeClient) -> str:
     return str(admin.get("/v3/services?type=compute", service="/identity")["services"][0]["id"])
 
 
-def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
-    image = client.get("/v2/images?status=active", service="/image")["images"][0]["id"]
-    return {"server": {"name": "s", "flavorRef": "42", "imageRef": image} | values}
-
-
 def test_servers_are_counted_with_their_resources(clients: tuple[ComputeClient, ComputeClient]) -> None:
     _, member = clients
     first = boot_bare(member)
-    refused = member.refused(403, "POST", "/servers", new_server(member, min_count=2))
+    refused = member.refused(403, "POST", "/servers", build_server_body(member, min_count=2))
     assert "Quota exceeded for servers: Requested 2, but already used 1 of 2 servers." in refused
-    refused = member.refused(403, "POST", "/servers", new_server(member, flavorRef="4"))
+    refused = member.refused(403, "POST", "/servers", build_server_body(member, flavorRef="4"))
     assert "Quota exceeded for class:VCPU: Requested 4, but already used 1 of 3 class:VCPU." in refused
     delete(member, first["id"])
 
@@ -62,7 +56,7 @@ def test_other_resources_have_limits_too(clients: tuple[ComputeClient, ComputeCl
     _, member = clients
     member.ok("POST", "/os-keypairs", {"keypair": {"name": "one"}})
     member.refused(403, "POST", "/os-keypairs", {"keypair": {"name": "two"}})
-    member.refused(403, "POST", "/servers", new_server(member, metadata={"a": "1", "b": "2"}))
+    member.refused(403, "POST", "/servers", build_server_body(member, metadata={"a": "1", "b": "2"}))
 
 
 def test_quota_sets_show_the_limits_and_cannot_change_them(clients: tuple[ComputeClient, ComputeClient]) -> None:

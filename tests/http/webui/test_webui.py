@@ -17,8 +17,8 @@ from kilonova.compute import cloud_overview
 from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys, service_reads, session_cookie, static_files
 from tests.support.api_client import Response
-from tests.support.cloud import settings
-from tests.support.compute_client import BASE, PASSWORD, ComputeClient, login
+from tests.support.cloud import settings, start_cloud
+from tests.support.compute_client import BASE, PASSWORD, ComputeClient
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
@@ -36,10 +36,8 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def admin(directory: Path) -> Iterator[ComputeClient]:
-    cloud = all_in_one(settings(directory, hosts=3, config="[embedded]\nlockout_failure_attempts = 2"))
-    cloud.start(listen=False)
-    yield login(WsgiTransport(cloud.app), "admin", "admin")
-    cloud.stop()
+    with start_cloud(directory, hosts=3, config="[embedded]\nlockout_failure_attempts = 2") as cloud:
+        yield cloud.admin
 
 
 def sign_in(client: ComputeClient, method: str, body: Any, **headers: str) -> Response:

@@ -16,7 +16,7 @@ from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
 from tests.scenario.lab_clouds import LAB, lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import command
-from tests.support.cloud import start_cloud
+from tests.support.cloud import cloud_fixture, start_cloud
 from tests.support.cloud_process import CloudProcess, call
 from tests.support.cloud_process import login as log_in
 from tests.support.compute_client import login
@@ -133,10 +133,7 @@ def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_aga
         assert admin.get("/networks?fields=id&sort_key=name", service=NETWORK) == networks
 
 
-@pytest.fixture(scope="module")
-def listening(tmp_path_factory):
-    with start_cloud(tmp_path_factory.mktemp("cloud"), listen=True) as cloud:
-        yield cloud
+listening = cloud_fixture(listen=True)
 
 
 @pytest.mark.parametrize(

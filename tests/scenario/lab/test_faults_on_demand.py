@@ -21,7 +21,7 @@ from kilonova.core.errors import Forbidden
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active_faults
 from tests.scenario.lab_helpers import LAB, add_fault, clear_faults, command
-from tests.support.cloud import RunningCloud, settings, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture, settings, start_cloud
 from tests.support.resources import IMAGE, NETWORK, PLACEMENT, VOLUME, act, boot, create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
@@ -29,10 +29,7 @@ pytestmark = pytest.mark.slow(sample=5)
 HOST = "OS-EXT-SRV-ATTR:host"
 
 
-@pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("faults"), listen=True) as made:
-        yield made
+running = cloud_fixture(listen=True)
 
 
 @pytest.fixture

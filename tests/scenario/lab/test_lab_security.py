@@ -6,7 +6,6 @@ import errno
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from http.client import HTTPConnection
@@ -21,18 +20,15 @@ from kilonova.core import json
 from kilonova.lab.snapshot_files import StateFiles
 from tests.scenario.lab_clouds import lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import LAB, command
-from tests.support.cloud import RunningCloud, start_cloud
-from tests.support.compute_client import PASSWORD, ComputeClient, login
-from tests.support.resources import IMAGE
+from tests.support.cloud import RunningCloud, cloud_fixture, start_cloud
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import IMAGE, create_user
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"
 
 
-@pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("attacked"), listen=True) as made:
-        yield made
+cloud = cloud_fixture(listen=True)
 
 
 def latest_call(client: ComputeClient) -> Any:
@@ -41,10 +37,8 @@ def latest_call(client: ComputeClient) -> Any:
 
 def new_user(admin: ComputeClient, name: str, role: str) -> ComputeClient:
     """A user with a role in the project demo."""
-    user = admin.ok("POST", "/users", {"user": {"name": name, "password": PASSWORD}}, service=IDENTITY)["user"]["id"]
-    role_id = admin.get(f"/roles?name={role}", service=IDENTITY)["roles"][0]["id"]
     project = admin.get("/projects?name=demo", service=IDENTITY)["projects"][0]["id"]
-    admin.ok("PUT", f"/projects/{project}/users/{user}/roles/{role_id}", service=IDENTITY)
+    create_user(admin, name, role, project)
     return login(admin.transport, name, "demo")
 
 

@@ -5,35 +5,19 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 import pytest
 
 from kilonova.all_in_one import up_process
-from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.long_polling import TaskWaits
-from kilonova.http.transport import SocketTransport
 from kilonova.workflows.steps import late_heartbeats
-from tests.ports import free_port
 from tests.support import cloud as running_cloud
 from tests.support import resources
-from tests.support.compute_client import BASE, ComputeClient, login
+from tests.support.compute_client import ComputeClient
 
 pytestmark = pytest.mark.integration
 _LONGEST = 30.0
-
-
-@dataclass(frozen=True)
-class RedirectTransport:
-    """A socket transport that redirects requests from the default base URL to the cloud's real URL."""
-
-    base_url: str
-    sockets: SocketTransport
-
-    def send(self, method: str, url: str, headers: Any, body: Any) -> Any:
-        return self.sockets.send(method, url.replace(BASE, self.base_url), headers, body)
 
 
 @pytest.fixture(scope="module")
@@ -43,14 +27,8 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[running_cloud.Run
     config = "[simulated]\n" + "".join(f"{name}_delay = 0.1\n" for name in ("spawn", "destroy", "power", "disk"))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(up_process, "TaskWaits", partial(TaskWaits, timeout=_LONGEST))
-        cloud = all_in_one(running_cloud.settings(directory, port=free_port(), config=config))
-    try:
-        cloud.start()
-        transport: Any = RedirectTransport(cloud.base_url, SocketTransport())
-        people = login(transport, "admin", "admin"), login(transport, "demo", "demo")
-        yield running_cloud.RunningCloud(cloud, directory, transport, *people)
-    finally:
-        cloud.stop()
+        with running_cloud.start_cloud(directory, config=config, listen=True) as cloud:
+            yield cloud
 
 
 def waited(here: running_cloud.RunningCloud, key: str) -> list[float]:

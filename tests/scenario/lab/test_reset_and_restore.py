@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import shutil
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -13,17 +12,14 @@ import pytest
 
 from kilonova.all_in_one import database_templates
 from tests.scenario.lab_clouds import LAB, lab_cloud, request_server, reset, restore, save, wait_for_builds
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import login
 from tests.support.resources import IMAGE, VOLUME
 
 pytestmark = pytest.mark.slow(sample=7)
 
 
-@pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("reset") / "state") as made:
-        yield made
+running = cloud_fixture()
 
 
 @pytest.fixture

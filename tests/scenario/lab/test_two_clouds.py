@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from kilonova.all_in_one.up_process import all_in_one
-from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import clock, ids
 from kilonova.http.transport import WsgiTransport
 from tests.support.clock import AdjustableClock
-from tests.support.compute_client import PASSWORD, ComputeClient, login
+from tests.support.cloud import settings
+from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import boot_bare
 
 pytestmark = pytest.mark.integration
@@ -23,23 +23,10 @@ pytestmark = pytest.mark.integration
 @contextmanager
 def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[ComputeClient, clock.Clock]]:
     """A cloud that lives some days later, with a member of its project demo."""
-    folder.mkdir()
-    time, secrets = (
-        AdjustableClock(seconds=days * 86400, running=True),
-        Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret"),
-    )
-    settings = AllInOneSettings(
-        host="127.0.0.1",
-        port=8774,
-        state_dir=folder,
-        hosts=1 + days,
-        private_cidr="127.100.0.0/16",
-        public_cidr="127.200.0.0/24",
-        secrets=secrets,
-    )
+    time = AdjustableClock(seconds=days * 86400, running=True)
     with clock.use(time):
         ids.seed(seed)
-        made = all_in_one(settings)
+        made = all_in_one(settings(folder, hosts=1 + days))
         made.start(listen=False)
         ids.seed(None)
         demo = login(WsgiTransport(made.app), "demo", "demo")

@@ -9,9 +9,10 @@ from kilonova.compute.ha import recoveries
 from kilonova.lab.faults import fencing
 from tests.scenario import scheduler_commands, sent_notifications
 from tests.scenario.lab_helpers import add_fault, clear_faults
+from tests.scenario.move_helpers import boot_on
 from tests.scenario.scheduler_commands import SERVICE
-from tests.support.cloud import start_cloud
-from tests.support.resources import act, boot, create, volume, wait_for_status
+from tests.support.cloud import cloud_fixture
+from tests.support.resources import act, create, volume, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
@@ -27,14 +28,7 @@ REBUILD = {"kilonova:ha": "rebuild"}
 command = scheduler_commands.command
 
 
-@pytest.fixture
-def here(tmp_path, cloud_databases):
-    with start_cloud(tmp_path / "state", cloud_databases, hosts=4, config=CONFIG) as cloud:
-        yield cloud
-
-
-def on(here, host, **values):
-    return boot(here.admin.at("2.74"), host=host, **values)["id"]
+here = cloud_fixture(scope="function", each_database=True, hosts=4, config=CONFIG)
 
 
 def wait_for_recovery(here, host, status):
@@ -55,12 +49,12 @@ def show(here, server):
 def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, command):
     root = {"boot_index": 0, "source_type": "volume", "destination_type": "volume"}
     image = here.admin.get("/images", service="/image/v2")["images"][0]["id"]
-    on_volume = on(
+    on_volume = boot_on(
         here, ONE, imageRef="", block_device_mapping_v2=[root | {"uuid": volume(here.admin, imageRef=image)}]
     )
-    local, unprotected = on(here, ONE), on(here, ONE, metadata={"kilonova:ha": "off"})
-    stopped, paused = on(here, ONE, metadata=REBUILD), on(here, ONE, metadata=REBUILD)
-    urgent = on(here, ONE, metadata=REBUILD | {"kilonova:ha_priority": "90"})
+    local, unprotected = boot_on(here, ONE), boot_on(here, ONE, metadata={"kilonova:ha": "off"})
+    stopped, paused = boot_on(here, ONE, metadata=REBUILD), boot_on(here, ONE, metadata=REBUILD)
+    urgent = boot_on(here, ONE, metadata=REBUILD | {"kilonova:ha_priority": "90"})
     act(here.admin, stopped, "os-stop")
     act(here.admin, paused, "pause")
     wait_for_status(here.admin, stopped, "SHUTOFF")
@@ -103,7 +97,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
 
 @pytest.mark.full
 def test_nothing_is_evacuated_until_an_operator_confirms_that_an_unfenced_host_is_off(here, command):
-    server = on(here, ONE, metadata=REBUILD)
+    server = boot_on(here, ONE, metadata=REBUILD)
     command("ha", "enable", ONE)
     assert "has no recovery" in command("ha", "confirm-off", ONE)[1]
     add_fault(here, "host-unreachable", host=ONE, fencing="fails")
@@ -122,7 +116,7 @@ def test_nothing_is_evacuated_until_an_operator_confirms_that_an_unfenced_host_i
 
 @pytest.mark.full
 def test_a_host_is_not_fenced_if_it_responds_is_only_reported_or_during_a_pause(here, command):
-    servers = {host: on(here, host, metadata=REBUILD) for host in (ONE, TWO)}
+    servers = {host: boot_on(here, host, metadata=REBUILD) for host in (ONE, TWO)}
     command("ha", "enable", ONE)
     add_fault(here, "agent-silent", host=ONE)
     wait_for_recovery(here, ONE, "responding")
@@ -155,7 +149,7 @@ def test_wrong_modes_and_policies_are_refused(here, command):
     assert "has no recovery" in command("ha", "retry", ONE)[1]
     deleted = {"mode": {"scope": "host", "name": ONE, "mode": "default", "shared_storage": True}}
     assert here.admin.status("PUT", "/ha/modes", deleted, service=SERVICE) == 400
-    server = on(here, ONE, metadata={"kilonova:handler": "any"})
+    server = boot_on(here, ONE, metadata={"kilonova:handler": "any"})
     for wrong in (
         {"kilonova:ha": "yes"},
         {"kilonova:ha_priority": "101"},
@@ -179,7 +173,7 @@ def test_a_recovery_needs_an_operator_also_while_a_failed_device_is_tried_again(
         here.admin.ok("PUT", path, {"recovery": {"order": "cancel"}}, service=SERVICE)  # too late
 
     monkeypatch.setattr(fencing._PowerSwitch, "power_off", power_off)
-    server = on(here, ONE, metadata=REBUILD)
+    server = boot_on(here, ONE, metadata=REBUILD)
     command("ha", "enable", ONE)
     add_fault(here, "host-unreachable", host=ONE)
     wait_for_recovery(here, ONE, "done")
@@ -193,7 +187,7 @@ def test_a_response_to_the_check_counts_also_if_the_recovery_is_cancelled_meanwh
         return "libvirt responds."
 
     monkeypatch.setattr(fencing.LabFencing, "check", check)
-    server = on(here, ONE, metadata=REBUILD)
+    server = boot_on(here, ONE, metadata=REBUILD)
     command("ha", "enable", ONE)
     add_fault(here, "agent-silent", host=ONE)
     wait_for_recovery(here, ONE, "cancelled")

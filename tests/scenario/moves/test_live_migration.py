@@ -11,20 +11,17 @@ import pytest
 
 from tests.databases import CloudDatabases
 from tests.scenario import pinned_servers, scheduler_commands, sent_notifications
+from tests.scenario.move_helpers import boot_on
 from tests.scenario.scheduler_commands import Command
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import act, boot, delete, wait_for_status
+from tests.support.resources import act, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=5)
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
 AUTO = {"host": None, "block_migration": "auto"}
 command = scheduler_commands.command
-
-
-def on(here: RunningCloud, host: str, **values: Any) -> str:
-    return str(boot(here.admin.at("2.74"), host=host, **values)["id"])
 
 
 def in_progress(admin: ComputeClient, server: str, status: str) -> dict[str, Any]:
@@ -39,7 +36,7 @@ def in_progress(admin: ComputeClient, server: str, status: str) -> dict[str, Any
 def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: Path) -> None:
     config = f"{sent_notifications.CONFIG}[simulated]\nmigration_speed = 100000\ndirty_rate = 100000\n"
     with start_cloud(tmp_path / "state", config=config) as here:
-        admin, first, second = here.admin.at("2.65"), on(here, ONE), on(here, ONE)
+        admin, first, second = here.admin.at("2.65"), boot_on(here, ONE), boot_on(here, ONE)
         act(admin, first, "os-migrateLive", AUTO)
         running = in_progress(admin, first, "running")
         assert (running["dest_compute"], running["memory_remaining_bytes"] > 0) == (TWO, True)
@@ -80,7 +77,7 @@ def here(cloud: RunningCloud) -> Iterator[RunningCloud]:
 
 
 def test_checks_fail_within_the_request_until_version_2_33(here: RunningCloud) -> None:
-    server = on(here, ONE)
+    server = boot_on(here, ONE)
     path, shared = f"/servers/{server}/action", {"host": None, "block_migration": "false"}
     for version, body, words in (
         ("2.1", shared | {"disk_over_commit": False}, "need block migration"),
@@ -98,7 +95,7 @@ def test_checks_fail_within_the_request_until_version_2_33(here: RunningCloud) -
 def test_cpus_and_devices_are_claimed_anew_on_the_destination(here: RunningCloud) -> None:
     admin, free = here.admin.at("2.78"), pinned_servers.get_free_hardware(here, ONE)
     flavor = pinned_servers.flavor(here, "pinned", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
-    servers = [on(here, host, flavorRef=flavor) for host in (ONE, TWO)]
+    servers = [boot_on(here, host, flavorRef=flavor) for host in (ONE, TWO)]
     act(admin, servers[0], "os-migrateLive", AUTO)
     assert wait_for_status(admin, servers[0], "ACTIVE")[HOST] == TWO
     pinnings = [admin.get(f"/servers/{server}/topology")["nodes"][0]["cpu_pinning"] for server in servers]
@@ -110,7 +107,7 @@ def test_cpus_and_devices_are_claimed_anew_on_the_destination(here: RunningCloud
 def test_plans_count_the_cpus_and_devices_of_their_earlier_moves(here: RunningCloud, command: Command) -> None:
     flavor = pinned_servers.flavor(here, "planned", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
     for host in (ONE, ONE, TWO):  # each host has two devices
-        on(here, host, flavorRef=flavor)
+        boot_on(here, host, flavorRef=flavor)
     plan = json.loads(command("host", "drain", ONE, "--plan", "-f", "json")[1])
     assert [(row["destination"], "devices of gpu" in (row["reason"] or "")) for row in plan] == [
         (TWO, False),
@@ -121,7 +118,7 @@ def test_plans_count_the_cpus_and_devices_of_their_earlier_moves(here: RunningCl
 
 
 def test_a_host_is_drained_and_restored(here: RunningCloud, command: Command) -> None:
-    admin, servers = here.admin, {status: on(here, ONE) for status in ("ACTIVE", "PAUSED", "SHUTOFF", "SUSPENDED")}
+    admin, servers = here.admin, {status: boot_on(here, ONE) for status in ("ACTIVE", "PAUSED", "SHUTOFF", "SUSPENDED")}
     for status, action in (("PAUSED", "pause"), ("SHUTOFF", "os-stop"), ("SUSPENDED", "suspend")):
         act(admin, servers[status], action)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -20,7 +19,7 @@ from tests.scenario.move_helpers import (
     refusal,
 )
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.resources import boot, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
@@ -28,10 +27,7 @@ pytestmark = pytest.mark.slow(sample=5)
 TINY, SMALL, XLARGE = ({"flavorRef": number} for number in "125")
 
 
-@pytest.fixture
-def here(tmp_path: Path) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path / "state", hosts=3) as made:
-        yield made
+here = cloud_fixture(scope="function", hosts=3)
 
 
 def ram_used(here: RunningCloud) -> int:

@@ -1,18 +1,13 @@
 """`nova-manage limits migrate_to_unified_limits` copies the quotas of a running cloud to its identity service."""
 
-import pytest
-
 from kilonova.clients.rest import RestClient
 from kilonova.cmd import nova_manage
-from tests.support.cloud import SECRETS, start_cloud
+from tests.support.cloud import SECRETS, cloud_fixture
 
 IDENTITY = "/identity/v3"
 
 
-@pytest.fixture
-def cloud(tmp_path):
-    with start_cloud(tmp_path / "state", listen=True) as running:
-        yield running
+cloud = cloud_fixture(scope="function", listen=True)
 
 
 def test_quotas_become_unified_limits(cloud, tmp_path, capsys, monkeypatch):

@@ -11,7 +11,7 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import BASE
-from tests.support.resources import VOLUME, boot, image, volume, wait_for_status, wait_for_volume_status
+from tests.support.resources import VOLUME, attach_volume, boot, image, volume, wait_for_status
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"
@@ -44,8 +44,7 @@ def attached(here, server):
 
 def server_with_volume(here):
     server, disk = boot(here.demo)["id"], volume(here.demo)
-    here.demo.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
-    wait_for_volume_status(here.demo, disk, "in-use")
+    attach_volume(here.demo, server, disk)
     wait_until(lambda: attached(here, server) == [disk])
     return server, disk
 

@@ -15,6 +15,7 @@ from tests.support.resources import (
     PLACEMENT,
     VOLUME,
     act,
+    attach_volume,
     boot,
     delete,
     volume,
@@ -34,8 +35,7 @@ def create_resources(here: RunningCloud) -> dict[str, str]:
     demo.ok("POST", "/os-keypairs", {"keypair": {"name": "key", "type": "ssh", "public_key": KEY}}, status=201)
     running = boot(demo, name="running", flavorRef="custom", key_name="key", metadata={"a": "b"})["id"]
     disk = volume(demo, name="disk")
-    demo.ok("POST", f"/servers/{running}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
-    wait_for_volume_status(demo, disk, "in-use")
+    attach_volume(demo, running, disk)
     off = boot(demo, name="off")["id"]
     act(demo, off, "os-stop")
     wait_for_status(demo, off, "SHUTOFF")

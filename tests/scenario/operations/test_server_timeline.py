@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -15,8 +15,7 @@ from kilonova.cmd.support import api_clients
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries.workflows import journal_history
 from kilonova.workflows.steps import ports
-from tests.databases import CloudDatabases
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture
 from tests.support.compute_client import BASE, COMPUTE, ComputeClient
 from tests.support.resources import act, boot, create, delete, flavor, wait_for_status
 from tests.support.waiting import wait_until
@@ -27,10 +26,7 @@ CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb 
 Command = Callable[[ComputeClient, str], tuple[int, str]]
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("story") / "state", cloud_databases, config=CONFIG) as made:
-        yield made
+here = cloud_fixture(each_database=True, config=CONFIG)
 
 
 @pytest.fixture(scope="module", autouse=True)

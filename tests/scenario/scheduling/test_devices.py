@@ -10,7 +10,7 @@ from kilonova.bus.guest import GuestSpec
 from tests.scenario.move_helpers import HOST, act_and_wait, refusal
 from tests.scenario.pinned_servers import flavor
 from tests.scenario.scheduler_commands import wait_for_decision
-from tests.support.cloud import NO_LEFTOVERS, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, cloud_fixture
 from tests.support.resources import IMAGE, NETWORK, boot, create, delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
@@ -38,10 +38,7 @@ enabled_filters = ComputeFilter, NUMATopologyFilter, PciPassthroughFilter
 """
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory):
-    with start_cloud(tmp_path_factory.mktemp("devices") / "state", config=CONFIG) as made:
-        yield made
+here = cloud_fixture(config=CONFIG)
 
 
 def describe_children(here, host="sim-0001"):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +11,8 @@ import sqlalchemy as sa
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.support import api_clients
-from tests.databases import CloudDatabases
 from tests.scenario.scheduler_commands import SERVICE, Command, command, wait_for_decision
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import BASE
 from tests.support.resources import boot, create, delete, flavor, wait_for_status
 
@@ -26,10 +24,7 @@ HEARTBEAT_TABLES = {"agents", "services", "conductors", "compute_nodes"}
 """Tables that change by themselves."""
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("explain") / "state", cloud_databases, hosts=3, config=CONFIG) as made:
-        yield made
+here = cloud_fixture(each_database=True, hosts=3, config=CONFIG)
 
 
 def stages(decision: dict[str, Any]) -> dict[str, Any]:

@@ -8,20 +8,16 @@ from typing import Any
 
 import pytest
 
-from tests.databases import CloudDatabases
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot, create, delete, image, wait_for_status
+from tests.support.resources import boot, create, delete, image, wait_for_build, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=3)
 VERSION = "2.96"
 
 
-@pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("zones") / "state", cloud_databases, hosts=3) as made:
-        yield made
+here = cloud_fixture(each_database=True, hosts=3)
 
 
 @pytest.fixture
@@ -139,19 +135,8 @@ def boots_again(here: RunningCloud) -> bool:
     """Return whether one of the next four servers becomes ACTIVE, using up any remaining injected faults."""
     for _ in range(4):
         made = create(here.demo.at(VERSION))
-        shown = settled(here.demo.at(VERSION), made)
+        shown = wait_for_build(here.demo.at(VERSION), made)
         delete(here.demo, made)
         if shown["status"] == "ACTIVE":
             return True
     return False
-
-
-def settled(client: ComputeClient, server: str) -> dict[str, Any]:
-    """The server once it is ACTIVE or ERROR."""
-
-    def found() -> dict[str, Any] | None:
-        shown: dict[str, Any] = client.get(f"/servers/{server}")["server"]
-        return shown if shown["status"] in ("ACTIVE", "ERROR") else None
-
-    shown: dict[str, Any] = wait_until(found)
-    return shown

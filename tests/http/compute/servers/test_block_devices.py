@@ -9,8 +9,18 @@ from typing import Any
 
 import pytest
 
-from tests.support.compute_client import BASE, ComputeClient
-from tests.support.resources import IMAGE, VOLUME, boot_bare, delete, image, volume, volume_gone, wait_for_volume_status
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import (
+    IMAGE,
+    VOLUME,
+    boot_bare,
+    delete,
+    image,
+    upload_image,
+    volume,
+    volume_gone,
+    wait_for_volume_status,
+)
 
 GIB, MIB = 1024**3, 1024**2
 
@@ -36,15 +46,6 @@ def snapshot(demo: ComputeClient) -> Iterator[str]:
     volume_gone(demo, disk)
 
 
-def image_with(client: ComputeClient, **properties: Any) -> str:
-    """An image without data, as Nova makes it of a server that boots from a volume."""
-    wanted = {"name": "of-a-server", "disk_format": "raw", "container_format": "bare"} | properties
-    made = client.ok("POST", "/images", wanted, service=IMAGE, status=201)["id"]
-    headers = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
-    assert client.transport.send("PUT", f"{BASE}{IMAGE}/images/{made}/file", headers, b"")[0] == 204
-    return str(made)
-
-
 def disks(client: ComputeClient, server: str) -> dict[str, int]:
     """Name and size in bytes of each disk that the guest has found."""
     log = client.ok("POST", f"/servers/{server}/action", {"os-getConsoleOutput": {}})["output"]
@@ -66,7 +67,9 @@ def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_
 ) -> None:
     mapping = {"source_type": "snapshot", "destination_type": "volume", "snapshot_id": snapshot, "boot_index": 0}
     mapping |= {"device_name": "/dev/vda", "volume_size": 1, "delete_on_termination": True, "volume_id": None}
-    made = image_with(demo, bdm_v2="True", block_device_mapping=json.dumps([mapping]), root_device_name="/dev/vda")
+    made = upload_image(
+        demo, b"", bdm_v2="True", block_device_mapping=json.dumps([mapping]), root_device_name="/dev/vda"
+    )
     listed = own_image(demo) | {"uuid": made}
     to_volume = listed | {"destination_type": "volume", "volume_size": 1}
     for given, devices in ((made, []), (made, [listed]), ("", [to_volume])):
@@ -108,7 +111,7 @@ def test_the_request_divides_the_ephemeral_disk_and_makes_the_swap_smaller(demo:
 def test_an_image_names_the_devices_of_ephemeral_disk_and_swap(demo: ComputeClient, roomy: str) -> None:
     mappings = [{"virtual": "ami", "device": "vda"}, {"virtual": "swap", "device": "vdb"}]
     mappings += [{"virtual": "ephemeral0", "device": "/dev/vdd"}]
-    made = image_with(demo, mappings=json.dumps(mappings))
+    made = upload_image(demo, b"", mappings=json.dumps(mappings))
     server = boot_bare(demo, flavorRef=roomy, imageRef=made)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 64 * MIB, "vdd": 5 * GIB}
     delete(demo, server)
@@ -180,19 +183,19 @@ def test_a_mapping_may_repeat_its_uuid_and_have_an_empty_connection_info(demo: C
 def test_an_image_with_invalid_block_device_mappings_is_rejected(
     demo: ComputeClient, properties: dict[str, str]
 ) -> None:
-    made = image_with(demo, **properties)
+    made = upload_image(demo, b"", **properties)
     assert "lock device mapping" in demo.refused(400, "POST", "/servers", request(demo, imageRef=made))
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
 
 def test_an_image_of_an_encrypted_volume_becomes_a_volume_and_no_local_disk(demo: ComputeClient) -> None:
-    made = image_with(demo, cinder_encryption_key_id="8f0b5c1e-7d0a-4a44-8a5e-0d5e0f0e0a01")
+    made = upload_image(demo, b"", cinder_encryption_key_id="8f0b5c1e-7d0a-4a44-8a5e-0d5e0f0e0a01")
     assert "encrypted volume" in demo.refused(400, "POST", "/servers", request(demo, imageRef=made))
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
 
 def test_an_image_can_forbid_automatic_disk_configuration(demo: ComputeClient) -> None:
-    made = image_with(demo, auto_disk_config="Disabled")
+    made = upload_image(demo, b"", auto_disk_config="Disabled")
     body = request(demo, imageRef=made, **{"OS-DCF:diskConfig": "AUTO"})
     assert "diskConfig" in demo.refused(400, "POST", "/servers", body)
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, delete, network
 
 NETWORK = "/networking"
 
@@ -16,7 +16,7 @@ NETWORK = "/networking"
 @pytest.fixture
 def victim(demo: ComputeClient) -> Iterator[dict[str, Any]]:
     """A server on the shared network, whose id another project has come to know."""
-    made = boot_bare(demo.at("2.42"), networks=[{"uuid": shared(demo)}])
+    made = boot_bare(demo.at("2.42"), networks=[{"uuid": network(demo)}])
     yield made
     if demo.status("GET", f"/servers/{made['id']}") == 200:
         delete(demo, made["id"])
@@ -27,16 +27,11 @@ def foreign(alt: ComputeClient, victim: dict[str, Any]) -> Iterator[dict[str, An
     """A port of that other project, in a security group of its own, which names the server as its device."""
     group = alt.ok("POST", "/v2.0/security-groups", {"security_group": {"name": "foreign"}}, service=NETWORK)
     group_id = group["security_group"]["id"]
-    body = {"network_id": shared(alt), "device_id": victim["id"], "security_groups": [group_id]}
+    body = {"network_id": network(alt), "device_id": victim["id"], "security_groups": [group_id]}
     port: dict[str, Any] = alt.ok("POST", "/v2.0/ports", {"port": body}, service=NETWORK)["port"]
     yield port
     alt.ok("DELETE", f"/v2.0/ports/{port['id']}", service=NETWORK)
     alt.ok("DELETE", f"/v2.0/security-groups/{group_id}", service=NETWORK)
-
-
-def shared(client: ComputeClient) -> str:
-    """The network that every project may use."""
-    return str(client.get("/v2.0/networks?name=private", service=NETWORK)["networks"][0]["id"])
 
 
 def test_security_groups_of_a_foreign_port_do_not_show(
@@ -59,7 +54,7 @@ def test_a_foreign_port_outlives_the_server_that_it_names(
 def test_a_port_that_was_made_for_a_server_goes_with_it_whatever_device_it_names_by_now(
     demo: ComputeClient, alt: ComputeClient, victim: dict[str, Any]
 ) -> None:
-    own = boot_bare(alt.at("2.42"), networks=[{"uuid": shared(alt)}])["id"]
+    own = boot_bare(alt.at("2.42"), networks=[{"uuid": network(alt)}])["id"]
     (port,) = alt.get(f"/v2.0/ports?device_id={own}", service=NETWORK)["ports"]
     alt.ok("PUT", f"/v2.0/ports/{port['id']}", {"port": {"device_id": victim["id"]}}, service=NETWORK)
     delete(alt, own)

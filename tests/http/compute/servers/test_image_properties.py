@@ -11,18 +11,10 @@ from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.core.server import STRICT_HARDWARE
 from kilonova.db.queries import build_requests, servers
 from kilonova.sql.engine import Database
-from tests.support.compute_client import BASE, ComputeClient
-from tests.support.resources import IMAGE, VOLUME, act, boot_bare, delete, image, volume, wait_for_status
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import IMAGE, VOLUME, act, boot_bare, delete, image, upload_image, volume, wait_for_status
 
 WORDS = "hw_disk_bus is 'virtio-scsi'; it must be one of virtio, scsi"
-
-
-def upload(client: ComputeClient, **properties: str) -> str:
-    body = {"name": "with-properties", "disk_format": "raw", "container_format": "bare"} | properties
-    made = client.ok("POST", "/images", body, service=IMAGE, status=201)["id"]
-    headers = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
-    assert client.transport.send("PUT", f"{BASE}{IMAGE}/images/{made}/file", headers, b"data")[0] == 204
-    return str(made)
 
 
 def refuse_create(client: ComputeClient, **values: Any) -> str:
@@ -39,7 +31,7 @@ def create_flavor(admin: ComputeClient, specs: dict[str, str]) -> str:
 
 @pytest.fixture(scope="module")
 def invalid(demo: ComputeClient) -> str:
-    return upload(demo, hw_disk_bus="virtio-scsi")
+    return upload_image(demo, hw_disk_bus="virtio-scsi")
 
 
 def test_create_refuses_an_invalid_root_image_but_not_one_for_a_data_volume(demo: ComputeClient, invalid: str) -> None:
@@ -69,7 +61,7 @@ def test_rebuild_and_rescue_refuse_an_invalid_image(demo: ComputeClient, invalid
 
 @pytest.mark.parametrize("name", ["block_device_mapping", "mappings"])
 def test_deeply_nested_json_in_a_property_is_refused(demo: ComputeClient, name: str) -> None:
-    nested = upload(demo, bdm_v2="true", **{name: "[" * 20000 + "]" * 20000})
+    nested = upload_image(demo, bdm_v2="true", **{name: "[" * 20000 + "]" * 20000})
     assert f"{name} cannot be read" in refuse_create(demo, imageRef=nested)
 
 
@@ -97,11 +89,13 @@ def test_a_device_name_that_is_too_long_with_its_prefix_is_refused(demo: Compute
 def test_create_refuses_a_flavor_that_does_not_suit_the_image(
     demo: ComputeClient, admin: ComputeClient, specs: dict[str, str], properties: dict[str, str], words: str
 ) -> None:
-    assert words in refuse_create(demo, imageRef=upload(demo, **properties), flavorRef=create_flavor(admin, specs))
+    assert words in refuse_create(
+        demo, imageRef=upload_image(demo, **properties), flavorRef=create_flavor(admin, specs)
+    )
 
 
 def test_resize_refuses_a_flavor_that_does_not_suit_the_image(demo: ComputeClient, admin: ComputeClient) -> None:
-    server = boot_bare(demo, imageRef=upload(demo, hw_cpu_sockets="2"))
+    server = boot_bare(demo, imageRef=upload_image(demo, hw_cpu_sockets="2"))
     body = {"resize": {"flavorRef": create_flavor(admin, {"hw:cpu_max_sockets": "1"})}}
     assert "above the limit of 1 sockets" in demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
     delete(demo, server["id"])
@@ -110,7 +104,7 @@ def test_resize_refuses_a_flavor_that_does_not_suit_the_image(demo: ComputeClien
 def test_a_stored_server_with_invalid_properties_takes_every_action(
     demo: ComputeClient, admin: ComputeClient, cell: Database, state_dir: Path
 ) -> None:
-    own = upload(demo)
+    own = upload_image(demo)
     server = boot_bare(demo, imageRef=own)
     stored = {"hw_disk_bus": "virtio-scsi", "hw_serial_port_count": "many", "hw_cpu_sockets": "abc", "os_type": "plan9"}
     changes = [{"op": "add", "path": f"/{name}", "value": value} for name, value in stored.items()]

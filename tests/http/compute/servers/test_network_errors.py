@@ -9,8 +9,8 @@ import pytest
 
 from kilonova.http.transport import WsgiTransport
 from tests.http.compute.interfaces import attach
-from tests.support.compute_client import PASSWORD, ComputeClient, login
-from tests.support.resources import IMAGE, NETWORK, boot_bare, delete
+from tests.support.compute_client import ComputeClient, login
+from tests.support.resources import NETWORK, boot_bare, build_server_body, create_user, delete
 
 IDENTITY = "/identity/v3"
 
@@ -18,11 +18,7 @@ IDENTITY = "/identity/v3"
 @pytest.fixture
 def member(admin: ComputeClient, transport: WsgiTransport) -> Iterator[ComputeClient]:
     """The only member of a project without networks. Its servers, ports and networks are deleted afterwards."""
-    project = admin.ok("POST", "/projects", {"project": {"name": "bare"}}, service=IDENTITY)["project"]["id"]
-    user = {"name": "bare", "domain_id": "default", "password": PASSWORD}
-    made = admin.ok("POST", "/users", {"user": user}, service=IDENTITY)["user"]["id"]
-    role = admin.get("/roles?name=member", service=IDENTITY)["roles"][0]["id"]
-    admin.ok("PUT", f"/projects/{project}/users/{made}/roles/{role}", service=IDENTITY)
+    made, project = create_user(admin, "bare")
     client = login(transport, "bare", "bare")
     yield client
     for server in client.get("/servers")["servers"]:
@@ -51,12 +47,6 @@ def network(client: ComputeClient, cidr: str = "127.102.0.0/24", **values: Any) 
     subnet = {"network_id": made, "ip_version": 4, "cidr": cidr}
     client.ok("POST", "/subnets", {"subnet": subnet}, service=NETWORK)
     return str(made)
-
-
-def build_server_body(client: ComputeClient, **values: Any) -> dict[str, Any]:
-    """The body of a request for a server."""
-    image = client.get("/images?status=active", service=IMAGE)["images"][0]["id"]
-    return {"server": {"name": "s", "flavorRef": "42", "imageRef": image} | values}
 
 
 @pytest.mark.usefixtures("nothing_shared")

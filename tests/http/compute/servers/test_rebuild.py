@@ -11,25 +11,16 @@ import pytest
 from kilonova.core import ids
 from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import IMAGE, act, boot_bare, delete, wait_for_status
+from tests.support.resources import IMAGE, act, boot_bare, delete, upload_image, wait_for_status
 
 pytestmark = pytest.mark.slow(sample=2)
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
 
-def image_with(client: ComputeClient, **properties: Any) -> str:
-    """A new active image of the caller's."""
-    values = {"name": "other", "disk_format": "raw", "container_format": "bare"} | properties
-    made: str = client.ok("POST", "/images", values, service=IMAGE)["id"]
-    sent = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
-    assert client.transport.send("PUT", f"http://cloud{IMAGE}/images/{made}/file", sent, b"disk")[0] == 204
-    return made
-
-
 @pytest.fixture
 def other(demo: ComputeClient) -> Iterator[str]:
     """Another image than that of the test's server."""
-    made = image_with(demo, os_type="linux")
+    made = upload_image(demo, os_type="linux")
     yield made
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
@@ -144,7 +135,7 @@ def test_what_does_not_fit_is_refused_and_changes_nothing(
     demo: ComputeClient, server: dict[str, Any], status: int, values: dict[str, Any], message: str
 ) -> None:
     asked = {"imageRef": server["image"]["id"], "name": "never"} | values
-    made = image_with(demo, **asked["imageRef"]) if isinstance(asked["imageRef"], dict) else None
+    made = upload_image(demo, **asked["imageRef"]) if isinstance(asked["imageRef"], dict) else None
     version = "2.54" if "key_name" in values else "2.1"
     body = {"rebuild": asked | ({} if made is None else {"imageRef": made})}
     assert message in demo.at(version).refused(status, "POST", f"/servers/{server['id']}/action", body)
@@ -157,7 +148,7 @@ def test_what_does_not_fit_is_refused_and_changes_nothing(
 def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_stays(
     demo: ComputeClient, server: dict[str, Any]
 ) -> None:
-    made = image_with(demo, hw_architecture="aarch64")
+    made = upload_image(demo, hw_architecture="aarch64")
     act(demo, server, "rebuild", {"imageRef": made}, status=202)
     shown = wait_for_status(demo, server, "ERROR")
     assert "does not accept the image" in shown["fault"]["message"]
@@ -169,7 +160,7 @@ def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_st
 
 
 def test_a_trait_that_the_host_does_not_have_is_refused_as_well(demo: ComputeClient, server: dict[str, Any]) -> None:
-    made = image_with(demo, **{"trait:HW_GPU_API_VULKAN": "required"})
+    made = upload_image(demo, **{"trait:HW_GPU_API_VULKAN": "required"})
     act(demo, server, "rebuild", {"imageRef": made}, status=202)
     assert "HW_GPU_API_VULKAN" in wait_for_status(demo, server, "ERROR")["fault"]["message"]
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
