@@ -53,9 +53,9 @@ def main(words: Sequence[str] | None = None) -> int:
     repeat = f"python -m tests.chaos --kills {arguments.kills} --seed {arguments.seed}"
     print(repeat + (" --services" if arguments.services else ""), flush=True)
     with tempfile.TemporaryDirectory() as place, _cloud(Path(place), services=arguments.services) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(2 * HOSTS_OF_AGENT if arguments.services else HOSTS)
-        wrong = run(people, arguments.kills, arguments.seed)
+        users = DeploymentUsers(made)
+        users.settle_in(2 * HOSTS_OF_AGENT if arguments.services else HOSTS)
+        wrong = run(users, arguments.kills, arguments.seed)
         for line in history.describe(made, wrong):
             print(line)
     for line in wrong:
@@ -70,10 +70,10 @@ def _cloud(place: Path, *, services: bool) -> AbstractContextManager[Deployment]
     return deployment("postgresql", place, more=config) if services else one_process(place, config)
 
 
-def run(people: DeploymentUsers, kills: int, seed: int) -> list[str]:
+def run(users: DeploymentUsers, kills: int, seed: int) -> list[str]:
     """Let users work while processes are killed; return the problems that remain a minute later."""
     chance = random.Random(seed)
-    users = [User(people.demo, people.admin, chance.randrange(10**9)) for _ in range(USERS)]
+    actors = [User(users.demo, users.admin, chance.randrange(10**9)) for _ in range(USERS)]
     over, broken = threading.Event(), []
 
     def use(user: User) -> None:
@@ -85,16 +85,16 @@ def run(people: DeploymentUsers, kills: int, seed: int) -> list[str]:
             broken.append(f"a user ended: {error!r}")
             raise
 
-    threads = [threading.Thread(target=use, args=(user,)) for user in users]
+    threads = [threading.Thread(target=use, args=(user,)) for user in actors]
     for thread in threads:
         thread.start()
     try:
-        killed = _kill(people.made, chance, kills)
+        killed = _kill(users.made, chance, kills)
     finally:
         over.set()
         for thread in threads:
             thread.join()
-    return broken + _settled(people, users) + _report(users, killed, _succeeded(people.made))
+    return broken + _settled(users, actors) + _report(actors, killed, _succeeded(users.made))
 
 
 def _kill(made: Deployment, chance: random.Random, kills: int) -> Counter[str]:
@@ -114,31 +114,31 @@ def _kill(made: Deployment, chance: random.Random, kills: int) -> Counter[str]:
     return killed
 
 
-def _settled(people: DeploymentUsers, users: list[User]) -> list[str]:
+def _settled(users: DeploymentUsers, actors: list[User]) -> list[str]:
     """Return the problems that remain at the deadline, or an empty list as soon as there are none."""
     deadline = time.monotonic() + QUIET_WITHIN
     while True:
-        volumes = people.demo.get("/volumes?limit=1000", service=VOLUME)["volumes"]
+        volumes = users.demo.get("/volumes?limit=1000", service=VOLUME)["volumes"]
         spare = {volume["id"] for volume in volumes if volume["name"] == OWN_VOLUME}
-        wrong = [f"{name}: {found}" for name, found in find_inconsistencies(people, spare).items()] + _find_mismatches(
-            people, users
+        wrong = [f"{name}: {found}" for name, found in find_inconsistencies(users, spare).items()] + _find_mismatches(
+            users, actors
         )
-        images = people.demo.get("/images?status=in:queued,saving", service="/image/v2")["images"]
+        images = users.demo.get("/images?status=in:queued,saving", service="/image/v2")["images"]
         wrong += [f"images: {image['id']} is {image['status']}" for image in images]
         if not wrong or time.monotonic() > deadline:
             return wrong
         time.sleep(0.5)
 
 
-def _find_mismatches(people: DeploymentUsers, users: list[User]) -> list[str]:
+def _find_mismatches(users: DeploymentUsers, actors: list[User]) -> list[str]:
     """List servers and volumes that are not in their last requested state, and wrong usage counts."""
-    rows = people.servers()
+    rows = users.servers()
     servers = {row["id"]: row["status"] for row in rows}
     offloaded = [row for row in rows if row["status"] == OFFLOADED]
     reserved = {one["id"]: row["id"] for row in offloaded for one in row["os-extended-volumes:volumes_attached"]}
-    volumes = {row["id"]: row for row in people.demo.get("/volumes/detail?limit=1000", service=VOLUME)["volumes"]}
+    volumes = {row["id"]: row for row in users.demo.get("/volumes/detail?limit=1000", service=VOLUME)["volumes"]}
     wrong: list[str] = []
-    for user in users:
+    for user in actors:
         for server in user.servers.values():
             if (found := servers.get(server.id, GONE)) not in server.may_be:
                 wrong.append(f"server {server.id} is {found}, not {sorted(server.may_be)}")
@@ -148,7 +148,7 @@ def _find_mismatches(people: DeploymentUsers, users: list[User]) -> list[str]:
             expected = "in-use" if row["attachments"] else "reserved" if on else "available"
             if on not in volume.may_be or row["status"] != expected:
                 wrong.append(f"volume {volume.id} is {row['status']} on {on!r}, not on {sorted(volume.may_be)}")
-    used = people.demo.get("/limits")["limits"]["absolute"]
+    used = users.demo.get("/limits")["limits"]["absolute"]
     counted = (used["totalInstancesUsed"], used["totalRAMUsed"])
     if counted != (there := (len(rows), sum(row["flavor"]["ram"] for row in rows))):
         wrong.append(f"the quota counts {counted} servers and MiB, not {there}")
@@ -167,13 +167,13 @@ def _succeeded(made: Deployment) -> dict[str, str]:
     return found
 
 
-def _report(users: list[User], killed: Counter[str], succeeded: dict[str, str]) -> list[str]:
+def _report(actors: list[User], killed: Counter[str], succeeded: dict[str, str]) -> list[str]:
     """Print the outcomes of server requests. Return a line for each kind of which none succeeded."""
     print(f"kills: {sum(killed.values())}  {dict(killed)}")
     totals: dict[str, Any] = {
-        what: sum((getattr(user.tally, what) for user in users), Counter()) for what in ("accepted", "refused", "lost")
+        what: sum((getattr(user.tally, what) for user in actors), Counter()) for what in ("accepted", "refused", "lost")
     }
-    done = Counter(order for user in users for request, order in user.tally.requests.items() if request in succeeded)
+    done = Counter(order for user in actors for request, order in user.tally.requests.items() if request in succeeded)
     done.update(BY_VOLUME_SERVICE[action] for action in succeeded.values() if action in BY_VOLUME_SERVICE)
     totals["ended as ordered"] = done
     orders = sorted(set().union(*totals.values()) - {"create volume"})

@@ -24,7 +24,7 @@ rabbit_transient_quorum_queue = true
 
 
 @pytest.fixture(scope="session", params=["postgresql", pytest.param("mariadb", marks=pytest.mark.full)])
-def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
+def users(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     """The users of a deployment of two processes each, on each kind of database there is; the same for all tests."""
     with _running:
         made = deployment(request.param, tmp_path_factory.mktemp("deploy"), more=_BROKER_OPTIONS)
@@ -34,8 +34,8 @@ def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 
 def _uses_shared_deployment(item) -> bool:
-    """Return whether a test uses the fixture `people` of this file, which its module may override."""
-    return item.path.parent == _HERE and "people" in item.fixturenames and not hasattr(item.module, "people")
+    """Return whether a test uses the fixture `users` of this file, which its module may override."""
+    return item.path.parent == _HERE and "users" in item.fixturenames and not hasattr(item.module, "users")
 
 
 @pytest.hookimpl(trylast=True)
@@ -50,6 +50,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def _stop_after_last_use(request: pytest.FixtureRequest) -> Iterator[None]:
     """Stop the deployment before the session ends, because it holds most connections that a database server allows."""
     yield
-    users = [item for item in request.session.items if _uses_shared_deployment(item)]
-    if [request.node] == users[-1:]:
+    sharing = [item for item in request.session.items if _uses_shared_deployment(item)]
+    if [request.node] == sharing[-1:]:
         _running.close()

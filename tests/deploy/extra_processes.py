@@ -15,8 +15,8 @@ from tests.support.processes import Process, end
 class ExtraProcesses:
     """Processes of one test beside the deployment's."""
 
-    def __init__(self, people: DeploymentUsers, directory: Path) -> None:
-        self._people, self._directory = people, directory
+    def __init__(self, users: DeploymentUsers, directory: Path) -> None:
+        self._people, self._directory = users, directory
         self.made: list[Process] = []
 
     def start(self, *words: str, config: str) -> Process:
@@ -30,8 +30,8 @@ class ExtraProcesses:
 
 
 @pytest.fixture
-def extra(people: DeploymentUsers, tmp_path: Path) -> Iterator[ExtraProcesses]:
-    found = ExtraProcesses(people, tmp_path)
+def extra(users: DeploymentUsers, tmp_path: Path) -> Iterator[ExtraProcesses]:
+    found = ExtraProcesses(users, tmp_path)
     yield found
     end(found.made)
 

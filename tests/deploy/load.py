@@ -23,10 +23,10 @@ class Load:
     refused: the requests that failed despite retries.
     """
 
-    def __init__(self, people: DeploymentUsers, count: int, pause: float = 0.0) -> None:
-        self._people, self._count, self._pause = people, count, pause
+    def __init__(self, users: DeploymentUsers, count: int, pause: float = 0.0) -> None:
+        self._people, self._count, self._pause = users, count, pause
         self._enough = threading.Event()
-        self._image, self._network = image(people.demo), network(people.demo)
+        self._image, self._network = image(users.demo), network(users.demo)
         self._threads = [threading.Thread(target=self._use, args=(number,), daemon=True) for number in range(USERS)]
         self._lock = threading.Lock()
         self.begun, self.refused, self.broken = 0, [], []  # type: ignore[var-annotated]

@@ -8,13 +8,13 @@ from tests.deploy.deployment import HOSTS
 from tests.support.waiting import wait_until
 
 
-@pytest.mark.parametrize("people", ["postgresql"], indirect=True)
-def test_its_hosts_are_up_and_disabled_until_the_hypervisor_answers(people):
+@pytest.mark.parametrize("users", ["postgresql"], indirect=True)
+def test_its_hosts_are_up_and_disabled_until_the_hypervisor_answers(users):
     def list_disabled():
-        rows = people.admin.get("/os-services?binary=nova-compute")["services"]
+        rows = users.admin.get("/os-services?binary=nova-compute")["services"]
         return [(row["state"], row["disabled_reason"]) for row in rows if row["status"] == "disabled"]
 
-    agent = people.made.processes["agent-1"]
+    agent = users.made.processes["agent-1"]
     agent.terminate()
     assert agent.ends() == 0
     agent.start(OS_DEFAULT__COMPUTE_DRIVER=f"{late_hypervisor.__name__}:create")
@@ -23,12 +23,12 @@ def test_its_hosts_are_up_and_disabled_until_the_hypervisor_answers(people):
         starting = [("up", host_faults.to_disabled_reason(host_faults.STARTING))] * HOSTS
         wait_until(lambda: list_disabled() == starting, explain=list_disabled)
     finally:
-        (people.made.directory / "agent-1" / late_hypervisor.AWAKE).touch()
+        (users.made.directory / "agent-1" / late_hypervisor.AWAKE).touch()
     agent.says("ready: ")
     wait_until(lambda: not list_disabled())
-    wait_until(lambda: not list_disabled_providers(people))
+    wait_until(lambda: not list_disabled_providers(users))
 
 
-def list_disabled_providers(people):
+def list_disabled_providers(users):
     path = "/resource_providers?required=COMPUTE_STATUS_DISABLED"
-    return people.admin.get(path, service="/placement", OpenStack_API_Version="placement 1.38")["resource_providers"]
+    return users.admin.get(path, service="/placement", OpenStack_API_Version="placement 1.38")["resource_providers"]

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 
 __all__ = ["extra"]  # fixtures
 
-pytestmark = pytest.mark.parametrize("people", ["postgresql"], indirect=True)
+pytestmark = pytest.mark.parametrize("users", ["postgresql"], indirect=True)
 SAID_WITHIN = 60.0
 
 
@@ -27,9 +27,9 @@ def at(url: str, port: int) -> str:
     return parts._replace(netloc=f"{parts.netloc.rpartition(':')[0] or parts.netloc}:{port}").geturl()
 
 
-def setting(people: DeploymentUsers, name: str) -> str:
+def setting(users: DeploymentUsers, name: str) -> str:
     """A line of the deployment's configuration."""
-    lines = people.made.config.read_text().splitlines()
+    lines = users.made.config.read_text().splitlines()
     return next(line.split(" = ", 1)[1] for line in lines if line.startswith(f"{name} = "))
 
 
@@ -44,9 +44,9 @@ def setting(people: DeploymentUsers, name: str) -> str:
 )
 @pytest.mark.full
 def test_a_service_waits_for_its_database_and_its_broker(
-    people: DeploymentUsers, extra: ExtraProcesses, words: tuple[str, ...]
+    users: DeploymentUsers, extra: ExtraProcesses, words: tuple[str, ...]
 ) -> None:
-    url, transport = people.made.url("api"), setting(people, "transport_url")
+    url, transport = users.made.url("api"), setting(users, "transport_url")
     databases, brokers = free_port(), free_port()
     ways = [Balancer(databases, [urlsplit(url).port or 5432]), Balancer(brokers, [urlsplit(transport).port or 5672])]
     port = free_port()
@@ -64,8 +64,8 @@ def test_a_service_waits_for_its_database_and_its_broker(
         way.stop()
 
 
-def test_a_waiting_service_can_be_terminated(people: DeploymentUsers, extra: ExtraProcesses) -> None:
-    nowhere = at(people.made.url("api"), free_port())
+def test_a_waiting_service_can_be_terminated(users: DeploymentUsers, extra: ExtraProcesses) -> None:
+    nowhere = at(users.made.url("api"), free_port())
     process = extra.start("conductor", config=f"[api_database]\nconnection = {nowhere}\n")
     process.says("waits: The database", SAID_WITHIN)
     process.terminate()
@@ -74,9 +74,9 @@ def test_a_waiting_service_can_be_terminated(people: DeploymentUsers, extra: Ext
 
 @pytest.mark.parametrize("words", [("conductor", "--instance", "9"), ("agent",), ("api", "--port", "1")])
 def test_a_broker_that_refuses_the_password_ends_a_service_with_one_sentence(
-    people: DeploymentUsers, extra: ExtraProcesses, tmp_path: Path, words: tuple[str, ...]
+    users: DeploymentUsers, extra: ExtraProcesses, tmp_path: Path, words: tuple[str, ...]
 ) -> None:
-    parts = urlsplit(setting(people, "transport_url"))
+    parts = urlsplit(setting(users, "transport_url"))
     wrong = parts._replace(netloc=f"{parts.username}:wrong@{parts.hostname}:{parts.port or 5672}").geturl()
     process = extra.start(*words, config=f"[DEFAULT]\ntransport_url = {wrong}\nstate_path = {tmp_path}\nhost = other\n")
     assert process.ends() == 1
@@ -88,11 +88,11 @@ def test_a_broker_that_refuses_the_password_ends_a_service_with_one_sentence(
 
 @pytest.mark.full
 def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
-    people: DeploymentUsers, extra: ExtraProcesses, tmp_path: Path
+    users: DeploymentUsers, extra: ExtraProcesses, tmp_path: Path
 ) -> None:
-    server = create(people.demo)
-    wait_for_status(people.demo, server, "ACTIVE")
-    before = hosts(people)
+    server = create(users.demo)
+    wait_for_status(users.demo, server, "ACTIVE")
+    before = hosts(users)
     second = extra.start(
         "agent",
         config=f"[DEFAULT]\nstate_path = {tmp_path}\nhost = node1\nlog_dir = {tmp_path}\n"
@@ -101,15 +101,15 @@ def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
     second.says("ready: ")
     log = tmp_path / "kilonova-agent.log"
     wait_until(lambda: "another agent serves it" in log.read_text(), SAID_WITHIN)
-    assert hosts(people) == before
-    others = [create(people.demo) for _ in range(2 * HOSTS)]
+    assert hosts(users) == before
+    others = [create(users.demo) for _ in range(2 * HOSTS)]
     for other in others:
-        wait_for_status(people.demo, other, "ACTIVE")
+        wait_for_status(users.demo, other, "ACTIVE")
     assert not sqlite3.connect(tmp_path / "guests.db").execute("SELECT * FROM guests").fetchall()
-    clear(people)
+    clear(users)
 
 
-def hosts(people: DeploymentUsers) -> list[tuple[str, str]]:
+def hosts(users: DeploymentUsers) -> list[tuple[str, str]]:
     """Host and node uuid."""
-    rows = people.admin.get("/os-hypervisors/detail")["hypervisors"]
+    rows = users.admin.get("/os-hypervisors/detail")["hypervisors"]
     return sorted((row["hypervisor_hostname"], row["id"]) for row in rows)

@@ -45,7 +45,7 @@ def line() -> Iterator[ProxiedBroker]:
 
 
 @pytest.fixture(scope="module")
-def people(line: ProxiedBroker, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
+def users(line: ProxiedBroker, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     with deployment("mariadb", tmp_path_factory.mktemp("broker"), transport_url=line.url) as made:
         found = DeploymentUsers(made)
         found.settle_in(2 * HOSTS)
@@ -55,9 +55,9 @@ def people(line: ProxiedBroker, tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 @pytest.mark.parametrize("how", ["killed", "cut off", "cut off and forgotten"])
 def test_a_broker_outage_leaves_no_server_in_a_transient_state(
-    people: DeploymentUsers, line: ProxiedBroker, how: str
+    users: DeploymentUsers, line: ProxiedBroker, how: str
 ) -> None:
-    load = Load(people, BUILDS)
+    load = Load(users, BUILDS)
     load.start()
     load.reaches(BUILDS // 2)
     if how == "killed":
@@ -70,7 +70,7 @@ def test_a_broker_outage_leaves_no_server_in_a_transient_state(
     else:
         line.way.mend(forget="forgotten" in how)
     load.end()
-    wait_until_consistent(people, STABLE_WITHIN)
-    clear(people)
-    wait_for_status(people.demo, create(people.demo), "ACTIVE")
-    clear(people)
+    wait_until_consistent(users, STABLE_WITHIN)
+    clear(users)
+    wait_for_status(users.demo, create(users.demo), "ACTIVE")
+    clear(users)

@@ -21,11 +21,11 @@ SAID_WITHIN = 60.0
 
 
 @pytest.fixture
-def skewed(people: DeploymentUsers) -> Iterator[DeploymentUsers]:
+def skewed(users: DeploymentUsers) -> Iterator[DeploymentUsers]:
     """The first process of each kind has a wrong clock; afterwards a right one."""
     if FAKETIME is None:
         pytest.skip("libfaketime is not installed")
-    victims = {kind: people.made.processes[f"{kind}-1"] for kind in OFF}
+    victims = {kind: users.made.processes[f"{kind}-1"] for kind in OFF}
 
     def restart(wrong: bool) -> None:
         for process in victims.values():
@@ -39,17 +39,17 @@ def skewed(people: DeploymentUsers) -> Iterator[DeploymentUsers]:
             process.says("ready: ")
 
     restart(wrong=True)
-    yield people
+    yield users
     restart(wrong=False)
 
 
-def down(people: DeploymentUsers) -> list[dict[str, Any]]:
+def down(users: DeploymentUsers) -> list[dict[str, Any]]:
     """Services that are not up; asked twice, so that either API process answers."""
-    found = [row for _ in range(2) for row in people.admin.get("/os-services")["services"]]
+    found = [row for _ in range(2) for row in users.admin.get("/os-services")["services"]]
     return [row for row in found if row["state"] != "up"]
 
 
-@pytest.mark.parametrize("people", ["mariadb"], indirect=True)
+@pytest.mark.parametrize("users", ["mariadb"], indirect=True)
 def test_clock_skew_is_logged_and_harmless(skewed: DeploymentUsers) -> None:
     wait_until(lambda: not down(skewed), SAID_WITHIN)
     for kind, seconds in OFF.items():

@@ -12,16 +12,16 @@ from tests.support.resources import boot, delete
 
 
 @pytest.mark.full
-def test_a_console_is_reached_through_the_proxy(people: DeploymentUsers) -> None:
+def test_a_console_is_reached_through_the_proxy(users: DeploymentUsers) -> None:
     port = free_port()
-    proxy = people.made.add("consoleproxy", "consoleproxy", "--port", str(port))
+    proxy = users.made.add("consoleproxy", "consoleproxy", "--port", str(port))
     proxy.start()
-    server = boot(people.demo)
-    token = token_of(open_console(people.demo, server, "vnc", "novnc"))
+    server = boot(users.demo)
+    token = token_of(open_console(users.demo, server, "vnc", "novnc"))
     proxy.says("ready: ")
     with connect(f"ws://127.0.0.1:{port}/?token={token}", proxy=None) as console:
         assert console.recv(timeout=60) == b"RFB 003.008\n"
-    delete(people.demo, server["id"])
+    delete(users.demo, server["id"])
     proxy.terminate()
     assert proxy.ends() == 0
-    del people.made.processes["consoleproxy"]
+    del users.made.processes["consoleproxy"]

@@ -19,10 +19,10 @@ SERVERS = 2 * HOSTS + 2
 
 
 @contextmanager
-def failing_builds(people: DeploymentUsers) -> Iterator[None]:
+def failing_builds(users: DeploymentUsers) -> Iterator[None]:
     """The first two guests of each agent cannot be made."""
-    agents = [people.made.processes[f"agent-{number}"] for number in (1, 2)]
-    files = [people.made.directory / f"{agent.name}.conf" for agent in agents]
+    agents = [users.made.processes[f"agent-{number}"] for number in (1, 2)]
+    files = [users.made.directory / f"{agent.name}.conf" for agent in agents]
     before = [file.read_text() for file in files]
 
     def configure(texts: list[str]) -> None:
@@ -41,9 +41,9 @@ def failing_builds(people: DeploymentUsers) -> Iterator[None]:
         configure(before)
 
 
-def recorded(people: DeploymentUsers) -> set[tuple[str, str]]:
+def recorded(users: DeploymentUsers) -> set[tuple[str, str]]:
     """Servers of groups with the hosts that they hold."""
-    database = Database(people.made.url("api"))
+    database = Database(users.made.url("api"))
     with database.read() as connection:
         found = {
             (row[0], row[1])
@@ -54,21 +54,21 @@ def recorded(people: DeploymentUsers) -> set[tuple[str, str]]:
 
 
 @pytest.mark.full
-def test_anti_affinity_holds_despite_concurrency_and_failures(people: DeploymentUsers) -> None:
-    demo = people.demo
+def test_anti_affinity_holds_despite_concurrency_and_failures(users: DeploymentUsers) -> None:
+    demo = users.demo
     made = demo.ok("POST", "/os-server-groups", {"server_group": {"name": "apart", "policy": "anti-affinity"}})
     server = {"name": "s", "flavorRef": "42", "imageRef": image(demo), "networks": [{"uuid": network(demo)}]}
     body = {"server": server, "os:scheduler_hints": {"group": made["server_group"]["id"]}}
-    with failing_builds(people):
+    with failing_builds(users):
         with ThreadPoolExecutor(SERVERS) as threads:
             list(threads.map(lambda _: demo.ok("POST", "/servers", body, status=202), range(SERVERS)))
-        people.made.first("conductor").kill()
-        people.made.first("conductor").start()
-        wait_until_consistent(people)
-        found = {row["id"]: row["OS-EXT-SRV-ATTR:host"] for row in people.servers() if row["status"] == "ACTIVE"}
+        users.made.first("conductor").kill()
+        users.made.first("conductor").start()
+        wait_until_consistent(users)
+        found = {row["id"]: row["OS-EXT-SRV-ATTR:host"] for row in users.servers() if row["status"] == "ACTIVE"}
         assert len(set(found.values())) == len(found)
         assert len(found) >= 2 * HOSTS - 4  # each of the four that fail may find all its alternates taken
-        assert recorded(people) == set(found.items())
-    people.made.first("conductor").says("ready: ")
-    clear(people)
-    assert recorded(people) == set()
+        assert recorded(users) == set(found.items())
+    users.made.first("conductor").says("ready: ")
+    clear(users)
+    assert recorded(users) == set()

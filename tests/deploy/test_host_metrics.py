@@ -39,12 +39,12 @@ def add_services(made: Deployment) -> None:
 @pytest.mark.parametrize("database", ["postgresql", "mariadb"])
 def test_each_scheduler_follows_the_load_and_rejects_hosts_without_metrics(database: str, tmp_path: Path) -> None:
     with deployment(database, tmp_path, more=SCHEDULERS, services=add_services) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(2 * HOSTS)
+        users = DeploymentUsers(made)
+        users.settle_in(2 * HOSTS)
 
         def simulate() -> set[str]:
             body = {"simulate": {"flavor": "m1.nano"}}
-            answers = [people.admin.ok("POST", "/simulate", body, service=SERVICE)["decision"] for _ in range(6)]
+            answers = [users.admin.ok("POST", "/simulate", body, service=SERVICE)["decision"] for _ in range(6)]
             return {decision["answer"] for decision in answers}
 
         def wait_until_both_choose(host: str) -> None:
@@ -53,13 +53,13 @@ def test_each_scheduler_follows_the_load_and_rejects_hosts_without_metrics(datab
             )
 
         wait_until_both_choose("node1-0003")
-        server = boot(people.demo)["id"]
-        assert people.guests() == [(server, "node1-0003")]
+        server = boot(users.demo)["id"]
+        assert users.guests() == [(server, "node1-0003")]
         wait_until_both_choose("node1-0002")  # the guest adds 25 percent
-        people.demo.ok("POST", f"/servers/{server}/action", {"pause": None})  # changes only the metrics
+        users.demo.ok("POST", f"/servers/{server}/action", {"pause": None})  # changes only the metrics
         wait_until_both_choose("node1-0003")
         path = f"/decisions/{server}?host=node2-0001"
-        wait_until(lambda: people.admin.status("GET", path, service=SERVICE) == 200)  # a thread stores decisions
-        explained = people.admin.get(path, service=SERVICE)["decision"]
+        wait_until(lambda: users.admin.status("GET", path, service=SERVICE) == 200)  # a thread stores decisions
+        explained = users.admin.get(path, service=SERVICE)["decision"]
         assert "does not report the metrics cpu.percent" in str(explained["fate"])
-        clear(people)
+        clear(users)

@@ -31,11 +31,11 @@ def proxied():
 def test_hosts_stay_up_without_a_broker_and_are_down_without_an_agent(tmp_path, proxied):
     proxy, url = proxied
     with deployment("mariadb", tmp_path, transport_url=url, more=OPTIONS, services=add_one_of_each) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(HOSTS)
+        users = DeploymentUsers(made)
+        users.settle_in(HOSTS)
 
         def get_states():
-            return {row["state"] for row in people.admin.get("/os-services?binary=nova-compute")["services"]}
+            return {row["state"] for row in users.admin.get("/os-services?binary=nova-compute")["services"]}
 
         def assert_up_for(seconds):
             for _ in range(seconds):
@@ -46,6 +46,6 @@ def test_hosts_stay_up_without_a_broker_and_are_down_without_an_agent(tmp_path, 
         assert_up_for(2 * DOWN_TIME)
         proxy.mend(forget=True)
         assert_up_for(DOWN_TIME + 2)
-        wait_for_status(people.demo, create(people.demo), "ACTIVE")
+        wait_for_status(users.demo, create(users.demo), "ACTIVE")
         made.first("agent").kill()
         wait_until(lambda: get_states() == {"down"})

@@ -25,9 +25,9 @@ def test_a_server_boots_with_the_options_of_an_installer(file, tmp_path):
         add_two_of_each(made)
 
     with deployment("postgresql", tmp_path, services=add_services) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(2 * HOSTS)
-        server = create(people.demo)
-        wait_for_status(people.demo, server, "ACTIVE")
-        delete(people.demo, server)
-        assert find_inconsistencies(people) == {}
+        users = DeploymentUsers(made)
+        users.settle_in(2 * HOSTS)
+        server = create(users.demo)
+        wait_for_status(users.demo, server, "ACTIVE")
+        delete(users.demo, server)
+        assert find_inconsistencies(users) == {}

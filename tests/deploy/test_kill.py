@@ -20,55 +20,55 @@ ALONE = ("agent", "embedded")
 @pytest.mark.parametrize(
     "kind", [pytest.param(kind, marks=() if kind == "conductor" else pytest.mark.full) for kind in KINDS]
 )
-@pytest.mark.parametrize("people", ["postgresql"], indirect=True)
-def test_a_killed_process_leaves_no_server_in_a_transient_state(people: DeploymentUsers, kind: str) -> None:
-    victim = people.made.first(kind)
-    load = Load(people, BUILDS)
+@pytest.mark.parametrize("users", ["postgresql"], indirect=True)
+def test_a_killed_process_leaves_no_server_in_a_transient_state(users: DeploymentUsers, kind: str) -> None:
+    victim = users.made.first(kind)
+    load = Load(users, BUILDS)
     load.start()
     load.reaches(BUILDS // 2)
     victim.kill()
     if kind in ALONE:
         victim.start()
     load.end()
-    wait_until_consistent(people)
+    wait_until_consistent(users)
     if kind not in ALONE:
         victim.start()
     victim.says("ready: ")
-    clear(people)
+    clear(users)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("people", ["mariadb"], indirect=True)
-def test_successive_kills_leave_no_server_in_a_transient_state(people: DeploymentUsers) -> None:
-    load = Load(people, BUILDS)
+@pytest.mark.parametrize("users", ["mariadb"], indirect=True)
+def test_successive_kills_leave_no_server_in_a_transient_state(users: DeploymentUsers) -> None:
+    load = Load(users, BUILDS)
     load.start()
     for number, kind in enumerate(KINDS, 1):
         load.reaches(BUILDS * number // (len(KINDS) + 1))
-        people.made.first(kind).kill()
-        people.made.first(kind).start()
+        users.made.first(kind).kill()
+        users.made.first(kind).start()
     load.end()
-    wait_until_consistent(people)
+    wait_until_consistent(users)
     for kind in KINDS:
-        people.made.first(kind).says("ready: ")
-    clear(people)
+        users.made.first(kind).says("ready: ")
+    clear(users)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("people", ["postgresql"], indirect=True)
-def test_servers_that_were_accepted_without_any_conductor_are_built(people: DeploymentUsers) -> None:
+@pytest.mark.parametrize("users", ["postgresql"], indirect=True)
+def test_servers_that_were_accepted_without_any_conductor_are_built(users: DeploymentUsers) -> None:
     def host_states() -> set[str]:
-        return {row["state"] for row in people.admin.get("/os-services?binary=nova-compute")["services"]}
+        return {row["state"] for row in users.admin.get("/os-services?binary=nova-compute")["services"]}
 
-    conductors = [people.made.processes[f"conductor-{number}"] for number in (1, 2)]
-    agents = [people.made.processes[f"agent-{number}"] for number in (1, 2)]
+    conductors = [users.made.processes[f"conductor-{number}"] for number in (1, 2)]
+    agents = [users.made.processes[f"agent-{number}"] for number in (1, 2)]
     for process in (*conductors, *agents):
         process.kill()
-    servers = [create(people.demo) for _ in range(3)]
+    servers = [create(users.demo) for _ in range(3)]
     wait_until(lambda: host_states() == {"down"}, 90)
     for process in (*conductors, *agents):  # one by one, so the workflows resume before the first heartbeat
         process.start()
         process.says("ready: ")
     for server in servers:
-        wait_for_status(people.demo, server, "ACTIVE", 60)
-    wait_until_consistent(people)
-    clear(people)
+        wait_for_status(users.demo, server, "ACTIVE", 60)
+    wait_until_consistent(users)
+    clear(users)

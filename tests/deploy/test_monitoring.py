@@ -37,7 +37,7 @@ OWN_PORTS = {
 class Site:
     """A deployment with proxies before its database server and its region's broker. ports: by process."""
 
-    people: DeploymentUsers
+    users: DeploymentUsers
     ports: dict[str, int]
     databases: Balancer
     broker: Balancer
@@ -101,7 +101,7 @@ def site(tmp_path_factory):
         ports |= {"api": made.ports.apis[0], "placement": made.ports.placements[0], "consoleproxy": consoles}
         found = Site(DeploymentUsers(made), ports | {"embedded": made.ports.embedded}, databases, broker)
         found.wait_until_healthy()
-        found.people.settle_in(2 * HOSTS)
+        found.users.settle_in(2 * HOSTS)
         assert "kilonova_" not in fetch(guests, "/metrics")[1]
         yield found
 
@@ -137,7 +137,7 @@ def prometheus(site, directory):
 
 @contextmanager
 def stopped(site, name):
-    process = site.people.made.processes[name]
+    process = site.users.made.processes[name]
     process.kill()
     try:
         yield
@@ -147,7 +147,7 @@ def stopped(site, name):
 
 
 def test_the_dashboard_has_data_and_a_dead_agent_raises_an_alert(site, tmp_path):
-    admin = site.people.admin
+    admin = site.users.admin
     with prometheus(site, tmp_path) as query:
         wait_until(lambda: len(query("kilonova_ready == 1")) == len(site.ports))
         admin.ok("POST", "/rebalance", {"rebalance": {"goal": "spread"}}, service="/scheduler")
@@ -179,7 +179,7 @@ def test_status_names_a_dead_conductor_whose_agent_is_then_not_ready(site):
 
 
 def set_cell_url(site, url):
-    database = Database(site.people.made.url("api"))
+    database = Database(site.users.made.url("api"))
     with database.write() as connection:
         statement = sa.text("UPDATE cell_mappings SET database_connection = :url WHERE name = 'cell2'")
         connection.execute(statement, {"url": url})
@@ -188,7 +188,7 @@ def set_cell_url(site, url):
 
 def test_the_api_stays_ready_while_one_cell_is_down(site):
     with ExitStack() as stack:
-        proxy, url = add_proxy(stack, site.people.made.url("cell2"))
+        proxy, url = add_proxy(stack, site.users.made.url("cell2"))
         set_cell_url(site, url)
         assert site.status().returncode == 0  # the API reads the new URL
         proxy.cut()
@@ -197,7 +197,7 @@ def test_the_api_stays_ready_while_one_cell_is_down(site):
         code, causes = list_failed_checks(site.ports["api"])
         assert (code, list(causes)) == (200, ["database cell2"])
         proxy.mend(forget=True)
-        set_cell_url(site, site.people.made.url("cell2"))
+        set_cell_url(site, site.users.made.url("cell2"))
         site.wait_until_healthy()
 
 

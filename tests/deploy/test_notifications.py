@@ -57,17 +57,17 @@ def test_each_process_sends_its_notifications(tmp_path):
         listen(url) as wait_for,
         deployment("postgresql", tmp_path, transport_url=url, more=OPTIONS) as made,
     ):
-        people = DeploymentUsers(made)
-        people.settle_in(2 * HOSTS)
-        admin, hosts = people.admin, [f"node{agent}-0001" for agent in (1, 2)]
+        users = DeploymentUsers(made)
+        users.settle_in(2 * HOSTS)
+        admin, hosts = users.admin, [f"node{agent}-0001" for agent in (1, 2)]
         assert len(wait_for("service.create", 2 * HOSTS, binary="nova-compute")) == 2 * HOSTS
         assert wait_for("service.create", binary="nova-scheduler")
         assert wait_for("service.create", topic="conductor")
         metrics = wait_for("metrics.update", host=hosts[0])[0]["metrics"]
         assert "cpu.percent" in {metric["nova_object.data"]["name"] for metric in metrics}
 
-        server = boot(people.demo)
-        people.demo.ok("PUT", f"/servers/{server['id']}", {"server": {"name": "other"}})
+        server = boot(users.demo)
+        users.demo.ok("PUT", f"/servers/{server['id']}", {"server": {"name": "other"}})
         assert wait_for("instance.create.end", uuid=server["id"])[0]["publisher_id"].startswith("nova-compute:node")
         assert wait_for("instance.update", display_name="other")[0]["old_display_name"] == server["name"]
         assert wait_for("instance.update", task_state="spawning")
@@ -75,7 +75,7 @@ def test_each_process_sends_its_notifications(tmp_path):
 
         huge = {"name": "huge", "id": "huge", "ram": 64, "vcpus": 1, "disk": 100_000_000}
         admin.ok("POST", "/flavors", {"flavor": huge})
-        failed = create(people.demo, flavorRef="huge")
+        failed = create(users.demo, flavorRef="huge")
         (error,) = wait_for("compute_task.build_instances.error", instance_uuid=failed)
         assert (error["priority"], error["reason"]["nova_object.data"]["exception"]) == ("ERROR", "no_valid_host")
 
@@ -87,7 +87,7 @@ def test_each_process_sends_its_notifications(tmp_path):
         progress = wait_for("aggregate.cache_images.progress", 2, images_cached=[image(admin)], total=2)
         assert ({row["host"] for row in progress}, [row["index"] for row in progress]) == (set(hosts), [1, 2])
 
-        clear(people)
+        clear(users)
         (service,) = admin.get(f"/os-services?host={hosts[1]}")["services"]
         admin.ok("DELETE", f"/os-services/{service['id']}")
         assert wait_for("service.delete", uuid=service["id"])

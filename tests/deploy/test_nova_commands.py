@@ -134,16 +134,16 @@ def check_hangup(installer):
         wait_until(lambda path=path: path.exists() and "Reloaded after SIGHUP" in path.read_text(), 30)
 
 
-def check_placement_commands(installer, people, server):
+def check_placement_commands(installer, users, server):
     """The audit needs no access to Placement's database."""
-    held, orphan = people.admin.get(f"/allocations/{server}", service=PLACEMENT)["allocations"], ids.new_uuid()
+    held, orphan = users.admin.get(f"/allocations/{server}", service=PLACEMENT)["allocations"], ids.new_uuid()
     installer.run("nova-manage placement audit --verbose")
-    people.admin.ok("DELETE", f"/allocations/{server}", service=PLACEMENT)
+    users.admin.ok("DELETE", f"/allocations/{server}", service=PLACEMENT)
     body = {"allocations": {next(iter(held)): {"resources": {"VCPU": 1}}}, "project_id": "p", "user_id": "u"}
-    people.admin.ok("PUT", f"/allocations/{orphan}", body, service=PLACEMENT, OpenStack_API_Version="placement 1.12")
+    users.admin.ok("PUT", f"/allocations/{orphan}", body, service=PLACEMENT, OpenStack_API_Version="placement 1.12")
     installer.run("nova-manage placement heal_allocations --age 0 --pause 0")
     installer.run("nova-manage placement audit --delete --pause 0", 4)
-    assert list(people.allocated()) == [server]
+    assert list(users.allocated()) == [server]
     installer.run("nova-manage placement sync_aggregates")
 
 
@@ -154,9 +154,9 @@ def test_a_cloud_is_installed_and_run_with_novas_commands(kind, own_broker, tmp_
     with open_installer(kind, tmp_path, own_broker) as installer:
         install(installer)
         start_services(installer, port := free_port())
-        people = DeploymentUsers(installer.made)
+        users = DeploymentUsers(installer.made)
         path = "/resource_providers"
-        wait_until(lambda: len(people.admin.get(path, service=PLACEMENT)["resource_providers"]) == HOSTS, 60)
+        wait_until(lambda: len(users.admin.get(path, service=PLACEMENT)["resource_providers"]) == HOSTS, 60)
         wait_until(
             lambda: (
                 installer.run("nova-manage cell_v2 discover_hosts --by-service") == ""
@@ -166,22 +166,22 @@ def test_a_cloud_is_installed_and_run_with_novas_commands(kind, own_broker, tmp_
         )
         assert installer.run("nova-status upgrade check").count("Result: Success") == 5
         check_hangup(installer)
-        people.settle_in(HOSTS)
-        volume = people.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"]
-        server = boot(people.demo)
-        people.demo.ok(
+        users.settle_in(HOSTS)
+        volume = users.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"]
+        server = boot(users.demo)
+        users.demo.ok(
             "POST", f"/servers/{server['id']}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}}
         )
         assert "is in cell: cell1" in installer.run(f"nova-manage cell_v2 verify_instance --uuid {server['id']}")
-        token = token_of(open_console(people.demo, server, "vnc", "novnc"))
+        token = token_of(open_console(users.demo, server, "vnc", "novnc"))
         with connect(f"ws://127.0.0.1:{port}/?token={token}", proxy=None) as console:
             assert console.recv(timeout=60) == b"RFB 003.008\n"
         line = f"nova-manage volume_attachment show {server['id']} {volume} --json"
         wait_until(lambda: "driver_volume_type" in json.loads(installer.run(f"{line} --connection_info")), 30)
-        check_placement_commands(installer, people, server["id"])
-        delete(people.demo, server["id"])
-        people.demo.ok("DELETE", f"/volumes/{volume}", service=VOLUME)
-        wait_until_consistent(people)
+        check_placement_commands(installer, users, server["id"])
+        delete(users.demo, server["id"])
+        users.demo.ok("DELETE", f"/volumes/{volume}", service=VOLUME)
+        wait_until_consistent(users)
         installer.run("nova-manage db archive_deleted_rows --until-complete --all-cells --task-log", 1)
         installer.run("nova-manage db purge --all --all-cells")
         assert set(end(installer.made.processes.values()).values()) == {0}

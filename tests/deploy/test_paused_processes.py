@@ -19,13 +19,13 @@ OTHERS = ("api", "placement", "scheduler", "agent")
 
 
 @pytest.mark.parametrize(
-    ("people", "kinds"),
+    ("users", "kinds"),
     [("postgresql", ("conductor",)), ("postgresql", OTHERS), ("mariadb", ("conductor", *OTHERS, "embedded"))],
-    indirect=["people"],
+    indirect=["users"],
 )
-def test_processes_that_stall_do_nothing_that_others_have_done(people: DeploymentUsers, kinds: tuple[str, ...]) -> None:
-    victims = [people.made.first(kind) for kind in kinds]
-    load = Load(people, BUILDS)
+def test_processes_that_stall_do_nothing_that_others_have_done(users: DeploymentUsers, kinds: tuple[str, ...]) -> None:
+    victims = [users.made.first(kind) for kind in kinds]
+    load = Load(users, BUILDS)
     load.start()
     load.reaches(BUILDS // 2)
     for victim in victims:
@@ -34,5 +34,5 @@ def test_processes_that_stall_do_nothing_that_others_have_done(people: Deploymen
     for victim in victims:
         victim.go_on()
     load.end()
-    wait_until_consistent(people)
-    clear(people)
+    wait_until_consistent(users)
+    clear(users)

@@ -38,28 +38,28 @@ pytestmark = pytest.mark.full
 @contextmanager
 def cloud(kind: str, directory: Path, **options: Any) -> Iterator[DeploymentUsers]:
     with deployment(kind, directory, **options) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(2 * HOSTS)
-        yield people
+        users = DeploymentUsers(made)
+        users.settle_in(2 * HOSTS)
+        yield users
 
 
-def servers_come_and_go(people: DeploymentUsers, count: int = 40, *, patient: bool = False) -> None:
+def servers_come_and_go(users: DeploymentUsers, count: int = 40, *, patient: bool = False) -> None:
     """Four clients create servers at the same time, and delete them. patient: they obey Retry-After."""
 
     def send(method: str, path: str, body: Any = None) -> int:
-        answer = people.demo.request(method, path, body)
+        answer = users.demo.request(method, path, body)
         return send(method, path, body) if patient and "retry-after" in answer.headers else answer.status
 
-    image = people.demo.get("/images", service="/image/v2")["images"][0]["id"]
-    network = people.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
+    image = users.demo.get("/images", service="/image/v2")["images"][0]["id"]
+    network = users.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
     body = {"server": {"name": "s", "flavorRef": FLAVOR["id"], "imageRef": image, "networks": [{"uuid": network}]}}
     with ThreadPoolExecutor(4) as pool:
         assert set(pool.map(lambda _: send("POST", "/servers", body), range(count))) == {202}
-        wait_until_consistent(people)
-        servers = people.servers()
+        wait_until_consistent(users)
+        servers = users.servers()
         assert [server["status"] for server in servers] == ["ACTIVE"] * count
         assert set(pool.map(lambda server: send("DELETE", f"/servers/{server['id']}"), servers)) == {204}
-    clear(people)
+    clear(users)
 
 
 def test_galera_with_one_writer_serves_and_recovers_from_a_node_that_is_not_ready(
@@ -67,17 +67,17 @@ def test_galera_with_one_writer_serves_and_recovers_from_a_node_that_is_not_read
 ) -> None:
     with own_servers.galera(tmp_path) as (writer, _):
         monkeypatch.setenv(SERVERS["mariadb"], mariadb_url(writer))
-        with cloud("mariadb", tmp_path) as people:
-            assert doctor(tmp_path, [people.made.config])["database api"]["result"] == "success"
-            assert people.demo.status("GET", "/servers") == 200
+        with cloud("mariadb", tmp_path) as users:
+            assert doctor(tmp_path, [users.made.config])["database api"]["result"] == "success"
+            assert users.demo.status("GET", "/servers") == 200
             with pymysql.connect(host="127.0.0.1", port=writer, user="root") as administrator:
                 administrator.query("SET GLOBAL wsrep_reject_queries = ALL")
                 try:
-                    answer = people.demo.request("GET", "/servers")
+                    answer = users.demo.request("GET", "/servers")
                 finally:
                     administrator.query("SET GLOBAL wsrep_reject_queries = NONE")
             assert (answer.status, "retry-after" in answer.headers) == (503, True)
-            servers_come_and_go(people)
+            servers_come_and_go(users)
 
 
 def test_no_server_is_lost_or_doubled_while_two_nodes_of_galera_take_writes(
@@ -90,9 +90,9 @@ def test_no_server_is_lost_or_doubled_while_two_nodes_of_galera_take_writes(
         balancer.start()
         monkeypatch.setenv(SERVERS["mariadb"], mariadb_url(balancer.port))
         try:
-            with cloud("mariadb", tmp_path) as people:
-                assert_named(doctor(tmp_path, [people.made.config]), "database api", "warning", "[api_database]")
-                servers_come_and_go(people, patient=True)
+            with cloud("mariadb", tmp_path) as users:
+                assert_named(doctor(tmp_path, [users.made.config]), "database api", "warning", "[api_database]")
+                servers_come_and_go(users, patient=True)
         finally:
             balancer.stop()
         counters = "SHOW STATUS WHERE variable_name IN ('wsrep_local_cert_failures', 'wsrep_local_bf_aborts')"
@@ -132,11 +132,11 @@ def pgbouncer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]
 
 @pytest.mark.usefixtures("pgbouncer")
 def test_servers_come_and_go_through_pgbouncer(tmp_path: Path) -> None:
-    with cloud("postgresql", tmp_path) as people:
-        servers_come_and_go(people)
-        assert doctor(tmp_path, [people.made.config])["database api"]["result"] == "success"
-        prepared = f"[api_database]\nconnection = {people.made.url('api').partition('?')[0]}"
-        assert "prepare_threshold" in doctor(tmp_path, [people.made.config], prepared)["database api"]["details"]
+    with cloud("postgresql", tmp_path) as users:
+        servers_come_and_go(users)
+        assert doctor(tmp_path, [users.made.config])["database api"]["result"] == "success"
+        prepared = f"[api_database]\nconnection = {users.made.url('api').partition('?')[0]}"
+        assert "prepare_threshold" in doctor(tmp_path, [users.made.config], prepared)["database api"]["details"]
 
 
 @pytest.mark.usefixtures("pgbouncer")
@@ -173,8 +173,8 @@ def rabbitmq_4(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 def test_servers_come_and_go_on_rabbitmq_4_and_are_notified(rabbitmq_4: str, tmp_path: Path) -> None:
     more = "[oslo_messaging_notifications]\ndriver = messagingv2\n"
-    with cloud("sqlite", tmp_path, transport_url=rabbitmq_4, more=more) as people:
-        servers_come_and_go(people, 4)
+    with cloud("sqlite", tmp_path, transport_url=rabbitmq_4, more=more) as users:
+        servers_come_and_go(users, 4)
     with kombu.Connection(rabbitmq_4.replace("rabbit", "amqp", 1)) as connection:
         assert connection.default_channel.queue_declare("notifications.info", passive=True).message_count >= 4
 

@@ -17,12 +17,12 @@ from tests.support.resources import PLACEMENT
 from tests.support.waiting import wait_until
 
 __all__ = ["extra"]
-pytestmark = [pytest.mark.full, pytest.mark.parametrize("people", ["postgresql"], indirect=True)]
+pytestmark = [pytest.mark.full, pytest.mark.parametrize("users", ["postgresql"], indirect=True)]
 
 
-def test_an_operator_releases_the_allocations_of_an_unknown_consumer(people, monkeypatch, capsys):
-    admin, consumer = people.admin, ids.new_uuid()
-    client = RestClient("scheduler", f"{BASE}/scheduler", people.made.transport(), FixedToken(admin.token))
+def test_an_operator_releases_the_allocations_of_an_unknown_consumer(users, monkeypatch, capsys):
+    admin, consumer = users.admin, ids.new_uuid()
+    client = RestClient("scheduler", f"{BASE}/scheduler", users.made.transport(), FixedToken(admin.token))
     monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _arguments: client)
     provider = admin.get("/resource_providers", service=PLACEMENT)["resource_providers"][0]["uuid"]
     body = {"allocations": [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]}

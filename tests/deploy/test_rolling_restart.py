@@ -14,13 +14,13 @@ MOST = 400  # builds
 PAUSE = 1.0  # seconds between two builds of a user
 
 
-@pytest.mark.parametrize("people", ["mariadb"], indirect=True)
-def test_services_restarted_one_after_the_other_fail_no_request_for_good_and_no_server(people: DeploymentUsers) -> None:
-    load = Load(people, MOST, PAUSE)
+@pytest.mark.parametrize("users", ["mariadb"], indirect=True)
+def test_services_restarted_one_after_the_other_fail_no_request_for_good_and_no_server(users: DeploymentUsers) -> None:
+    load = Load(users, MOST, PAUSE)
     load.start()
     for number, kind in enumerate(ORDER, 1):
         load.reaches(10 * number)
-        process = people.made.first(kind)
+        process = users.made.first(kind)
         process.terminate()
         assert process.ends() == 0
         process.start()
@@ -28,6 +28,6 @@ def test_services_restarted_one_after_the_other_fail_no_request_for_good_and_no_
     load.reaches(load.begun + 10)
     load.enough()
     load.end()
-    wait_until_consistent(people)
-    assert [row["fault"] for row in people.servers() if row["status"] == "ERROR"] == []
-    clear(people)
+    wait_until_consistent(users)
+    assert [row["fault"] for row in users.servers() if row["status"] == "ERROR"] == []
+    clear(users)

@@ -7,21 +7,21 @@ from tests.support.resources import create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 
-def test_a_server_is_made_and_deleted_and_leaves_nothing(people: DeploymentUsers) -> None:
-    server = create(people.demo)
-    shown = wait_for_status(people.demo, server, "ACTIVE")
+def test_a_server_is_made_and_deleted_and_leaves_nothing(users: DeploymentUsers) -> None:
+    server = create(users.demo)
+    shown = wait_for_status(users.demo, server, "ACTIVE")
     assert shown["addresses"]["private"]
-    assert find_inconsistencies(people) == {}
-    assert people.allocated().keys() == {server}
-    delete(people.demo, server)
-    assert find_inconsistencies(people) == {}
-    assert people.allocated() == {}
+    assert find_inconsistencies(users) == {}
+    assert users.allocated().keys() == {server}
+    delete(users.demo, server)
+    assert find_inconsistencies(users) == {}
+    assert users.allocated() == {}
 
 
-def test_a_decision_is_reported_and_a_dry_run_reaches_a_scheduler_in_another_process(people: DeploymentUsers) -> None:
-    admin = people.admin
-    server = create(people.demo)
-    wait_for_status(people.demo, server, "ACTIVE")
+def test_a_decision_is_reported_and_a_dry_run_reaches_a_scheduler_in_another_process(users: DeploymentUsers) -> None:
+    admin = users.admin
+    server = create(users.demo)
+    wait_for_status(users.demo, server, "ACTIVE")
     wait_until(lambda: admin.status("GET", f"/decisions/{server}", service="/scheduler") == 200)
     decision = admin.get(f"/decisions/{server}", service="/scheduler")["decision"]
     assert (decision["outcome"], decision["servers"]) == ("placed", [server])
@@ -29,5 +29,5 @@ def test_a_decision_is_reported_and_a_dry_run_reaches_a_scheduler_in_another_pro
     assert thought["outcome"] == "placed"
     assert admin.ok("POST", "/capacity", {"capacity": {"server": server}}, service="/scheduler")["capacity"]["fits"] > 0
     assert wait_until(lambda: admin.get("/requests", service="/scheduler")["requests"])[0]["curl"]
-    delete(people.demo, server)
-    assert people.allocated() == {}
+    delete(users.demo, server)
+    assert users.allocated() == {}

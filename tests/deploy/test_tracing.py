@@ -25,9 +25,9 @@ def test_a_trace_survives_the_broker_and_a_killed_conductor(tmp_path, monkeypatc
         monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", received.url)
         monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
         with deployment("postgresql", tmp_path, more=options, services=add_one_of_each) as made:
-            people, conductor = DeploymentUsers(made), made.first("conductor")
-            people.settle_in(HOSTS)
-            demo = people.demo
+            users, conductor = DeploymentUsers(made), made.first("conductor")
+            users.settle_in(HOSTS)
+            demo = users.demo
             body = {"name": PRIVATE, "flavorRef": "42", "imageRef": image(demo), "networks": [{"uuid": network(demo)}]}
             body |= {"adminPass": PRIVATE, "user_data": USER_DATA, "metadata": {PRIVATE: PRIVATE}}
             header = f"00-{trace}-{'1' * 16}-01"
@@ -58,9 +58,9 @@ def test_a_trace_survives_the_broker_and_a_killed_conductor(tmp_path, monkeypatc
 def test_no_process_imports_opentelemetry_while_tracing_is_off(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")  # lists each import on standard error
     with deployment("postgresql", tmp_path, services=add_one_of_each) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(HOSTS)
-        boot(people.demo)
+        users = DeploymentUsers(made)
+        users.settle_in(HOSTS)
+        boot(users.demo)
     for process in made.processes.values():
         assert "kilonova.core.tracing\n" in process.output
         assert "opentelemetry" not in process.output

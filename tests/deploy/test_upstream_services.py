@@ -17,7 +17,7 @@ BUILDS = 20
 
 
 @pytest.fixture(scope="module", params=["keystone", "placement"])
-def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
+def users(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     directory = tmp_path_factory.mktemp(request.param)
     with deployment("mariadb", directory, peers=frozenset({request.param})) as made:
         found = DeploymentUsers(made)
@@ -25,27 +25,27 @@ def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         yield found
 
 
-def test_a_server_is_made_and_deleted_and_leaves_nothing(people: DeploymentUsers) -> None:
-    server = create(people.demo)
-    assert wait_for_status(people.demo, server, "ACTIVE")["addresses"]["private"]
-    assert find_inconsistencies(people) == {}
-    assert people.allocated().keys() == {server}
-    delete(people.demo, server)
-    assert find_inconsistencies(people) == {}
-    assert people.allocated() == {}
+def test_a_server_is_made_and_deleted_and_leaves_nothing(users: DeploymentUsers) -> None:
+    server = create(users.demo)
+    assert wait_for_status(users.demo, server, "ACTIVE")["addresses"]["private"]
+    assert find_inconsistencies(users) == {}
+    assert users.allocated().keys() == {server}
+    delete(users.demo, server)
+    assert find_inconsistencies(users) == {}
+    assert users.allocated() == {}
 
 
-def test_builds_and_deletes_with_a_conductor_killed_among_them_leave_what_servers_need(people: DeploymentUsers) -> None:
-    load = Load(people, BUILDS)
+def test_builds_and_deletes_with_a_conductor_killed_among_them_leave_what_servers_need(users: DeploymentUsers) -> None:
+    load = Load(users, BUILDS)
     load.start()
     load.reaches(BUILDS // 2)
-    people.made.processes["conductor-1"].kill()
-    people.made.processes["conductor-1"].start()
+    users.made.processes["conductor-1"].kill()
+    users.made.processes["conductor-1"].start()
     load.end()
-    wait_until_consistent(people)
-    clear(people)
+    wait_until_consistent(users)
+    clear(users)
 
 
-def test_an_unknown_token_is_rejected(people: DeploymentUsers) -> None:
-    answer = people.made.transport().send("GET", "http://any/compute/v2.1/servers", {"X-Auth-Token": "0" * 32}, None)
+def test_an_unknown_token_is_rejected(users: DeploymentUsers) -> None:
+    answer = users.made.transport().send("GET", "http://any/compute/v2.1/servers", {"X-Auth-Token": "0" * 32}, None)
     assert answer[0] == 401

@@ -21,13 +21,13 @@ OPTIONS = "[DEFAULT]\nrpc_response_timeout = 600\nservice_down_time = 600\n[simu
 
 def test_a_hung_agent_delays_only_the_requests_that_need_it(tmp_path: Path) -> None:
     with deployment("postgresql", tmp_path, more=OPTIONS, services=add_one_of_each) as made:
-        people = DeploymentUsers(made)
-        people.settle_in(HOSTS)
-        demo, count = people.demo, ServerSettings().most_workers + 8
-        people.admin.ok("PUT", f"/quotas/{demo.project}", {"quota": {"port": -1}}, service=NETWORK)
+        users = DeploymentUsers(made)
+        users.settle_in(HOSTS)
+        demo, count = users.demo, ServerSettings().most_workers + 8
+        users.admin.ok("PUT", f"/quotas/{demo.project}", {"quota": {"port": -1}}, service=NETWORK)
         server, private = boot(demo, networks="none"), network(demo)
         assert "Failed to attach network adapter" in attach(demo, server, 500, net_id=private)
-        assert people.ports() == []
+        assert users.ports() == []
 
         made.first("agent").pause()
         action, read_log = f"/servers/{server['id']}/action", {"os-getConsoleOutput": {}}
@@ -41,6 +41,6 @@ def test_a_hung_agent_delays_only_the_requests_that_need_it(tmp_path: Path) -> N
                 made.first("agent").go_on()
             assert all(response.result()["output"] for response in logs)
             macs = {response.result()["mac_addr"] for response in attached}
-        nics = people.admin.get(f"/servers/{server['id']}/diagnostics")["nic_details"]
+        nics = users.admin.get(f"/servers/{server['id']}/diagnostics")["nic_details"]
         assert {nic["mac_address"] for nic in nics} == macs
-        clear(people)
+        clear(users)

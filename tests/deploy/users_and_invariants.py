@@ -143,30 +143,30 @@ class DeploymentUsers:
         return found
 
 
-def find_inconsistencies(people: DeploymentUsers, spare: Collection[str] = ()) -> dict[str, Any]:
+def find_inconsistencies(users: DeploymentUsers, spare: Collection[str] = ()) -> dict[str, Any]:
     """Return the differences between the existing resources and the resources that the servers need.
 
     A server in ERROR may keep its resources on its own host until it is deleted, but none elsewhere. spare: volumes
     that may exist without a server. The resources are read one after the other, so a workflow that is still running
     can cause a difference that the next call does not find.
     """
-    servers = people.servers()
+    servers = users.servers()
     unstable = [row["id"] for row in servers if not is_stable(row)]
     failed = {row["id"]: row for row in servers if row["status"] == "ERROR"}
     resized = [row["id"] for row in servers if row["status"] == "VERIFY_RESIZE"]
-    moves = {id_: row for id_ in resized for row in people.migrations(id_)[:1]}
+    moves = {id_: row for id_ in resized for row in users.migrations(id_)[:1]}
     needs = _expected_resources(servers, moves)
     # Volumes of an offloaded server are reserved, or in use if they were attached after it left its host.
     offloaded = {(row["id"], one["id"]) for row in servers if row["status"] == OFFLOADED for one in _volumes(row)}
     there: dict[str, Any] = {
-        "allocations": {id_: row for id_, row in people.allocated().items() if not _kept(failed, id_, row)},
-        "ports": [id_ for id_ in people.ports() if id_ not in failed],
+        "allocations": {id_: row for id_, row in users.allocated().items() if not _kept(failed, id_, row)},
+        "ports": [id_ for id_ in users.ports() if id_ not in failed],
         "attachments": [
             (server, volume)
-            for server, volume in people.attached()
+            for server, volume in users.attached()
             if server not in failed and (server or volume not in spare) and (server, volume) not in offloaded
         ],
-        "guests": [pair for pair in people.guests() if pair[0] not in failed],
+        "guests": [pair for pair in users.guests() if pair[0] not in failed],
     }
     wrong = {name: (needs[name], there[name]) for name in needs if needs[name] != there[name]}
     found: dict[str, Any] = {name: _difference(*pair) for name, pair in wrong.items()}
@@ -174,7 +174,7 @@ def find_inconsistencies(people: DeploymentUsers, spare: Collection[str] = ()) -
         found["unstable"] = unstable
     if missing := [id_ for id_ in resized if id_ not in moves]:
         found["migrations"] = {"missing": missing}
-    if left := people.unfinished():
+    if left := users.unfinished():
         found["workflows"] = left
     return found
 
@@ -207,23 +207,23 @@ def is_stable(server: dict[str, Any]) -> bool:
     return status in (*RUNNING, OFFLOADED) or (status == "ERROR" and bool(server["fault"]["message"]))
 
 
-def wait_until_consistent(people: DeploymentUsers, seconds: float = STABLE_WITHIN) -> float:
+def wait_until_consistent(users: DeploymentUsers, seconds: float = STABLE_WITHIN) -> float:
     """Wait until no resource is leaked or missing, and return the elapsed seconds."""
     began = time.monotonic()
-    while found := find_inconsistencies(people):
+    while found := find_inconsistencies(users):
         assert time.monotonic() - began < seconds, found
         time.sleep(0.5)
     return time.monotonic() - began
 
 
-def clear(people: DeploymentUsers) -> None:
+def clear(users: DeploymentUsers) -> None:
     """Delete every server, and see that nothing is left."""
-    for server in people.servers():
-        assert people.demo.status("DELETE", f"/servers/{server['id']}") in (204, 404)
-    wait_until(lambda: not people.servers(), STABLE_WITHIN)
-    wait_until_consistent(people)
-    assert people.allocated() == {}
-    assert people.attached() == []
+    for server in users.servers():
+        assert users.demo.status("DELETE", f"/servers/{server['id']}") in (204, 404)
+    wait_until(lambda: not users.servers(), STABLE_WITHIN)
+    wait_until_consistent(users)
+    assert users.allocated() == {}
+    assert users.attached() == []
 
 
 def _kept(failed: dict[str, dict[str, Any]], consumer: str, row: dict[str, Any]) -> bool:

@@ -30,10 +30,8 @@ def lab_cloud(main: RunningCloud, **options: int) -> Iterator[LabCloudClients]:
     shown = main.admin.ok("POST", "/clouds", {"cloud": options}, service=LAB, status=201)["cloud"]
     transport: Any = Redirected(main.transport, shown["url"])
     try:
-        people = (
-            login(transport, one, one, shown["credentials"][one]["auth"]["password"]) for one in ("admin", "demo")
-        )
-        yield LabCloudClients(shown, *people)
+        users = (login(transport, one, one, shown["credentials"][one]["auth"]["password"]) for one in ("admin", "demo"))
+        yield LabCloudClients(shown, *users)
     finally:
         main.admin.ok("DELETE", f"/clouds/{shown['id']}", service=LAB, status=204)
 

@@ -53,10 +53,10 @@ def _run(seed: int, asked: argparse.Namespace) -> bool:
     else:
         outcome = simulate(seed, is_traced=asked.trace, lost_answers=asked.lost_answers)
     if asked.trace:
-        print(*outcome.turns.trace, sep="\n")
+        print(*outcome.runner.trace, sep="\n")
     if asked.trace or asked.seed is not None:
         print(outcome.plan)
-        print(f"{outcome.turns.points} points, {outcome.turns.seconds:.1f} s, journal {outcome.journal}")
+        print(f"{outcome.runner.points} points, {outcome.runner.seconds:.1f} s, journal {outcome.journal}")
     if outcome.error is not None:
         traceback.print_exception(outcome.error, file=sys.stdout)
         options = f" --lost-answers {asked.lost_answers}" if asked.lost_answers else ""

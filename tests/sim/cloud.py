@@ -77,17 +77,17 @@ class PacedDatabase:
     @contextmanager
     def write(self) -> Iterator[Connection]:
         me = current()
-        turns = me.turns
-        where = f"{self._name} by {caller()}" if turns.is_traced else ""
-        turns.pause(f"begin {where}")
+        runner = me.runner
+        where = f"{self._name} by {caller()}" if runner.is_traced else ""
+        runner.pause(f"begin {where}")
         with self._database.write() as connection:
             me.open += 1
             try:
                 yield connection
-                turns.pause(f"commit {where}", COMMIT)
+                runner.pause(f"commit {where}", COMMIT)
             finally:
                 me.open -= 1
-        turns.pause(f"committed {where}", COMMIT)
+        runner.pause(f"committed {where}", COMMIT)
 
 
 class PacedTransport:
@@ -102,15 +102,15 @@ class PacedTransport:
         return status, answered, b"".join(pieces)
 
     def open(self, method: str, url: str, headers: Any, body: Any) -> Any:
-        turns, troubles = self._cloud.turns, self._cloud.troubles
+        runner, troubles = self._cloud.runner, self._cloud.troubles
         what = f"{method} {url.split('?')[0]}"
-        turns.pause(what)
+        runner.pause(what)
         if self._name in troubles.away:
             raise TransportError(f"{self._name} is away")
-        with turns.inside(self._service, RuntimeError):
+        with runner.inside(self._service, RuntimeError):
             answer = self._inner.open(method, url, headers, body)
-        turns.pause(f"{what}: {answer[0]}", EFFECT if method != "GET" and answer[0] < 300 else "")
-        if turns.happens(troubles.lost_answers):
+        runner.pause(f"{what}: {answer[0]}", EFFECT if method != "GET" and answer[0] < 300 else "")
+        if runner.happens(troubles.lost_answers):
             raise TransportError("the connection broke")
         return answer
 
@@ -118,8 +118,8 @@ class PacedTransport:
 class Executor:
     """Runs each function in a new simulated thread of the submitting process, or of no process for casts."""
 
-    def __init__(self, turns: ThreadScheduler, name: str, process: Process | None = None) -> None:
-        self._turns, self._name, self._process = turns, name, process
+    def __init__(self, runner: ThreadScheduler, name: str, process: Process | None = None) -> None:
+        self._turns, self._name, self._process = runner, name, process
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
         about = str(getattr(arguments[0], "id", ""))[:8] if arguments else ""
@@ -133,7 +133,7 @@ class Broker:
     """Carries casts, each in a thread of its own. Some are late, so that others overtake them."""
 
     def __init__(self, cloud: SimulatedCloud) -> None:
-        self._cloud, self._executor = cloud, Executor(cloud.turns, "cast", Process("broker"))
+        self._cloud, self._executor = cloud, Executor(cloud.runner, "cast", Process("broker"))
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
         self._executor.submit(self._carry, partial(function, *arguments))
@@ -142,9 +142,9 @@ class Broker:
         pass
 
     def _carry(self, deliver: Callable[[], object]) -> None:
-        turns = self._cloud.turns
-        if turns.happens(self._cloud.troubles.late_casts):
-            turns.sleep(turns.random.uniform(0.01, 5.0))
+        runner = self._cloud.runner
+        if runner.happens(self._cloud.troubles.late_casts):
+            runner.sleep(runner.random.uniform(0.01, 5.0))
         deliver()
 
 
@@ -157,15 +157,15 @@ class Bus(LocalBus):
         self._served: list[tuple[Process, Callable[[], None]]] = []
 
     def call(self, row: Call[Any, Any], request: Any, *, to: str = "", ctx: Context | None = None) -> Any:
-        self._cloud.turns.pause(f"call {row.name}")
+        self._cloud.runner.pause(f"call {row.name}")
         answer = super().call(row, request, to=to, ctx=ctx)
-        self._cloud.turns.pause(f"call {row.name}: answered")
+        self._cloud.runner.pause(f"call {row.name}: answered")
         return answer
 
     def cast(self, row: Call[Any, Any], request: Any, *, to: str = "", ctx: Context | None = None) -> None:
-        turns, troubles = self._cloud.turns, self._cloud.troubles
-        turns.pause(f"cast {row.name}")
-        times = 0 if turns.happens(troubles.lost_casts) else 2 if turns.happens(troubles.doubled_casts) else 1
+        runner, troubles = self._cloud.runner, self._cloud.troubles
+        runner.pause(f"cast {row.name}")
+        times = 0 if runner.happens(troubles.lost_casts) else 2 if runner.happens(troubles.doubled_casts) else 1
         for _ in range(times):
             super().cast(row, request, to=to, ctx=ctx)
 
@@ -184,7 +184,7 @@ class Bus(LocalBus):
 
     def _entering(self, process: Process, topic: str, handler: Handler) -> Handler:
         def handle(ctx: Context, request: Any) -> Any:
-            with self._cloud.turns.inside(process, lambda: NoConsumer(topic=topic, address=process.name)):
+            with self._cloud.runner.inside(process, lambda: NoConsumer(topic=topic, address=process.name)):
                 return handler(ctx, request)
 
         return handle
@@ -192,9 +192,9 @@ class Bus(LocalBus):
 
 @dataclass
 class SimulatedCloud(Cloud):
-    """The simulated cloud. Create and use it in a thread of `turns`, in the folder that `restored` returns."""
+    """The simulated cloud. Create and use it in a thread of `runner`, in the folder that `restored` returns."""
 
-    turns: ThreadScheduler = field(kw_only=True)
+    runner: ThreadScheduler = field(kw_only=True)
     troubles: FaultRates = field(default_factory=FaultRates)
 
     def __post_init__(self) -> None:
@@ -233,13 +233,13 @@ class SimulatedCloud(Cloud):
             return
         process = self.processes[name] = Process(name)
         begin = {"api": self._begin_api, "scheduler": self._begin_scheduler, "agent": self._begin_agent}
-        self.turns.start("start", begin.get(name) or partial(self._begin_conductor, name), process)
+        self.runner.start("start", begin.get(name) or partial(self._begin_conductor, name), process)
 
     def kill(self, name: str) -> None:  # type: ignore[override]
         """Kill a process. Its sent messages, committed writes and external effects remain."""
         process = self.processes[name]
         self.bus.forget(process)
-        self.turns.kill(process)
+        self.runner.kill(process)
 
     def _begin_api(self) -> None:
         self.contexts["api"], _ = self._new_context()
@@ -252,7 +252,7 @@ class SimulatedCloud(Cloud):
         Agent("agent-1", self.bus, self.driver, self.placement, settings, self.folder).start()
 
     def _begin_conductor(self, name: str) -> None:
-        pool, settings = Executor(self.turns, "workflow"), EngineSettings(poll_s=_POLL_S)
+        pool, settings = Executor(self.runner, "workflow"), EngineSettings(poll_s=_POLL_S)
         conductor = create_conductor(self.conf, *self._new_context(), name, self.cell1, pool=pool, settings=settings)
         self.loops.append(conductor.reconcilers)
         for part in conductor.parts:
@@ -269,9 +269,9 @@ class SimulatedCloud(Cloud):
 
     def send(self, events: list[Any]) -> None:
         """Send external events to the Compute API, as the network service's notifier."""
-        told = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in events]
-        with self.turns.inside(self.processes["api"], lambda: TransportError("the API is down")):
-            external_events.deliver(self.api, self.context, told)
+        reported = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in events]
+        with self.runner.inside(self.processes["api"], lambda: TransportError("the API is down")):
+            external_events.deliver(self.api, self.context, reported)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
         """The volume service's callback for a swap; no scenario migrates volumes."""
@@ -299,9 +299,9 @@ def _folder() -> Path:
 @cache
 def _template() -> Path:
     """The files of a new cloud, made by a run of its own, so that no other run depends on being the first."""
-    turns, found = ThreadScheduler(0), list[Path]()
-    with simulated_clock(turns):
-        turns.run(lambda: found.append(template()))
+    runner, found = ThreadScheduler(0), list[Path]()
+    with simulated_clock(runner):
+        runner.run(lambda: found.append(template()))
     return found[0]
 
 
@@ -315,9 +315,9 @@ def restored() -> Path:
 
 
 @contextmanager
-def simulated_clock(turns: ThreadScheduler) -> Iterator[None]:
+def simulated_clock(runner: ThreadScheduler) -> Iterator[None]:
     """Use the simulated time of a run during the block."""
-    before = clock.install(SimulatedClock(turns))
+    before = clock.install(SimulatedClock(runner))
     try:
         yield
     finally:

@@ -65,7 +65,7 @@ class WatchedHypervisors(Hypervisors):
         finally:
             running = self.list_running()
             if twice := {server: hosts for server, hosts in running.items() if len(hosts) > 1}:
-                self.cloud.violations.append(f"at {self.cloud.turns.seconds:.1f} s servers run twice: {twice}")
+                self.cloud.violations.append(f"at {self.cloud.runner.seconds:.1f} s servers run twice: {twice}")
 
     def list_running(self):
         running = defaultdict(list)
@@ -90,7 +90,7 @@ class QueueingBus(Bus):
     def call(self, row, request, *, to="", ctx=None):
         self._require_broker()
         if to in HOSTS and not self._cloud.is_consuming(to):
-            self._cloud.turns.sleep(5)
+            self._cloud.runner.sleep(5)
             raise Unavailable("The agent has not replied.")
         reply = super().call(row, request, to=to, ctx=ctx)
         self._require_broker()
@@ -127,14 +127,14 @@ class FenceDevice:
     def power_off(self):
         cloud, machine = self.cloud, self.machine
         cloud.fenced.append(machine.name)
-        if machine.responds and cloud.turns.seconds - machine.since > CHECK_VALID_S:
-            cloud.violations.append(f"at {cloud.turns.seconds:.1f} s the reachable host {machine.name} is fenced")
-        cloud.turns.sleep(60 if self.name == "hangs" else cloud.turns.random.uniform(0.1, 4))
+        if machine.responds and cloud.runner.seconds - machine.since > CHECK_VALID_S:
+            cloud.violations.append(f"at {cloud.runner.seconds:.1f} s the reachable host {machine.name} is fenced")
+        cloud.runner.sleep(60 if self.name == "hangs" else cloud.runner.random.uniform(0.1, 4))
         if self.name != "works":
             raise FencingFailed(reason=f"The device {self.name}.")
         cloud.switch_off(machine.name)
         cloud.on_fenced(machine.name)
-        cloud.turns.sleep(cloud.turns.random.uniform(0, 2))
+        cloud.runner.sleep(cloud.runner.random.uniform(0, 2))
 
 
 @dataclass
@@ -167,7 +167,7 @@ class FailingCloud(SimulatedCloud):
             super().start(name)
         elif self.machines[name].on and not (name in self.processes and self.processes[name].alive):
             self.processes[name] = Process(name)
-            self.turns.start("start", partial(self._begin_host, name), self.processes[name])
+            self.runner.start("start", partial(self._begin_host, name), self.processes[name])
 
     def _begin_host(self, host):
         driver, folder = copy.copy(self.driver), self.folder / host
@@ -184,7 +184,7 @@ class FailingCloud(SimulatedCloud):
 
     def is_consuming(self, host):
         machine, agent = self.machines[host], self.processes.get(host)
-        is_running = agent is not None and agent.alive and agent.stalled_until <= self.turns.seconds
+        is_running = agent is not None and agent.alive and agent.stalled_until <= self.runner.seconds
         return is_running and machine.responds and not machine.no_broker
 
     def switch_off(self, host):
@@ -196,7 +196,7 @@ class FailingCloud(SimulatedCloud):
         """Reconnect a host, switch it on, and start its agent."""
         machine = self.machines[host]
         if not machine.responds:
-            machine.since = self.turns.seconds
+            machine.since = self.runner.seconds
         machine.on, machine.cut, machine.no_broker = True, False, False
         self.processes[host].stalled_until = 0
         if self.processes[host].alive:
@@ -205,7 +205,7 @@ class FailingCloud(SimulatedCloud):
 
     def check(self, host, _address):
         if not self.machines[host].responds:
-            self.turns.sleep(3)
+            self.runner.sleep(3)
         return "It responds." if self.machines[host].responds else None
 
     def list_devices(self, host):

@@ -104,11 +104,11 @@ def simulate(seed, *, is_traced=False):
     return run_seed(build_plan(seed), _run, is_traced=is_traced)
 
 
-def _run(turns, plan, folder, _journal):
+def _run(runner, plan, folder, _journal):
     memory = {}
     if plan.room is not None:  # 512 MiB are reserved, and a server has 192
         memory = {host: 513 + 192 * (index < plan.room) for index, host in enumerate(HOSTS[2:])} | {SECOND: 513 + 192}
-    cloud = FailingCloud(folder, SETTINGS, turns=turns, memory=memory)
+    cloud = FailingCloud(folder, SETTINGS, runner=runner, memory=memory)
     try:
         servers, stopped = _prepare(cloud, plan)
         cloud.troubles = replace(plan.troubles)
@@ -120,7 +120,7 @@ def _run(turns, plan, folder, _journal):
         _check_servers(cloud, plan, servers, stopped)
         for host in HOSTS:
             cloud.repair(host)
-        turns.sleep(75)  # the agents return, and reconcilers resume their guests
+        runner.sleep(75)  # the agents return, and reconcilers resume their guests
         wait_for_workflows(cloud)
         assert not cloud.violations, cloud.violations
         assert not cloud.driver.list_running().get(stopped), "a stopped server was started"
@@ -132,7 +132,7 @@ def _prepare(cloud, plan):
     """Start the cloud with four servers on the first host, of which one is stopped, and one on the second."""
     for name in ("api", "scheduler", *plan.conductors, *HOSTS):
         cloud.start(name)
-    cloud.turns.sleep(STARTUP_DELAY - 55)
+    cloud.runner.sleep(STARTUP_DELAY - 55)
     servers = []
     for number, host in enumerate((FIRST, FIRST, SECOND, FIRST, FIRST)):
         metadata = {"kilonova:ha": "rebuild" if number < 4 else "off", "kilonova:ha_priority": str(number % 2)}
@@ -150,7 +150,7 @@ def _prepare(cloud, plan):
 
 def _schedule(cloud, plan, servers):
     def later(seconds, run):
-        return cloud.turns.start("later", lambda: (cloud.turns.sleep(seconds), run()), OUTSIDE)
+        return cloud.runner.start("later", lambda: (cloud.runner.sleep(seconds), run()), OUTSIDE)
 
     if plan.reboot_after is not None:
         cloud.on_fenced = lambda host: later(plan.reboot_after + 2, partial(cloud.repair, host))
@@ -163,8 +163,8 @@ def _schedule(cloud, plan, servers):
 
 
 def _fail(cloud, kind, host, seconds):
-    turns = cloud.turns
-    turns.note(current(), f"FAIL {kind} {host}")
+    runner = cloud.runner
+    runner.note(current(), f"FAIL {kind} {host}")
     if kind in _OUTAGES:
         return _fail_everywhere(cloud, kind, seconds)
     if kind == "power":
@@ -172,11 +172,11 @@ def _fail(cloud, kind, host, seconds):
     elif kind == "killed":
         cloud.kill(host)
     elif kind == "frozen":
-        cloud.processes[host].stalled_until = turns.seconds + (seconds or 300)
+        cloud.processes[host].stalled_until = runner.seconds + (seconds or 300)
     else:
         setattr(cloud.machines[host], "cut" if kind == "partition" else kind, True)
     if seconds is not None or kind == "frozen":
-        turns.sleep(seconds or 300)
+        runner.sleep(seconds or 300)
         if kind == "power" or cloud.machines[host].on:
             cloud.repair(host)
     return None
@@ -188,26 +188,26 @@ def _fail_everywhere(cloud, kind, seconds):
     for host in rack:
         cloud.machines[host].cut = True
     cloud.broker_down, cloud.database_down = kind == "broker", kind == "database"
-    cloud.turns.sleep(seconds)
+    cloud.runner.sleep(seconds)
     cloud.broker_down = cloud.database_down = False
     for host in rack:
         cloud.repair(host)
-        cloud.turns.sleep(cloud.turns.random.uniform(0, 20))
+        cloud.runner.sleep(cloud.runner.random.uniform(0, 20))
 
 
 def _request(cloud, name, server):
-    with suppress(KilonovaError), cloud.turns.inside(cloud.processes["api"], ApiDown):
+    with suppress(KilonovaError), cloud.runner.inside(cloud.processes["api"], ApiDown):
         _REQUESTS[name](cloud, server)
 
 
 def _disturb(cloud, conductor, fault, seconds):
     if fault == "stall":
-        cloud.processes[conductor].stalled_until = cloud.turns.seconds + seconds
+        cloud.processes[conductor].stalled_until = cloud.runner.seconds + seconds
     else:
         cloud.kill(conductor)
-    cloud.turns.sleep(seconds)
+    cloud.runner.sleep(seconds)
     while cloud.database_down:  # it would exit, and be started again
-        cloud.turns.sleep(1)
+        cloud.runner.sleep(1)
     cloud.start(conductor)
 
 
@@ -227,7 +227,7 @@ def _is_at_rest(cloud, host, progress):
 
 def _wait_for_recoveries(cloud):
     """Wait until each failed host is recovered. An operator switches off those that cannot be fenced."""
-    end = cloud.turns.seconds + _PATIENCE_S
+    end = cloud.runner.seconds + _PATIENCE_S
     while True:
         latest = _list_latest(cloud)
         # Tasks on a host that is down, but not evacuated, may wait for it.
@@ -236,14 +236,14 @@ def _wait_for_recoveries(cloud):
             for _, server in get_live_servers(cloud).values()
         ):
             return
-        assert cloud.turns.seconds < end, f"no end: {latest}\n{live_rows(cloud.api)}"
+        assert cloud.runner.seconds < end, f"no end: {latest}\n{live_rows(cloud.api)}"
         for host, progress in latest.items():
             if progress.recovery.status == "unfenced" and not cloud.machines[host].responds:
                 cloud.switch_off(host)
                 with suppress(recoveries.RecoveryConflict), preserved():
                     recoveries.give_order(cloud.api, service_context(), host, "confirm-off")
                     seen["confirmed by an operator"] += 1
-        cloud.turns.sleep(3)
+        cloud.runner.sleep(3)
 
 
 def _check_servers(cloud, plan, servers, stopped):

@@ -49,7 +49,7 @@ class Outcome:
     """
 
     plan: Plan
-    turns: ThreadScheduler
+    runner: ThreadScheduler
     journal: str
     error: BaseException | None
 
@@ -60,32 +60,32 @@ def simulate(seed: int, *, is_traced: bool = False, lost_answers: float = 0.0) -
 
 
 def run_seed(plan, run, *, is_traced: bool) -> Outcome:
-    """Call `run(turns, plan, folder, journal)` as the first thread of a simulation."""
+    """Call `run(runner, plan, folder, journal)` as the first thread of a simulation."""
     folder = restored()
-    turns = ThreadScheduler(plan.seed, restless=plan.restless, is_traced=is_traced)
+    runner = ThreadScheduler(plan.seed, restless=plan.restless, is_traced=is_traced)
     found: list[str] = []
     error: BaseException | None = None
-    with simulated_clock(turns):
+    with simulated_clock(runner):
         try:
-            turns.run(partial(run, turns, plan, folder, found))
+            runner.run(partial(run, runner, plan, folder, found))
         except Exception as raised:
             error = raised
-    if error is None and turns.errors:
-        error = turns.errors[0][1]
-    return Outcome(plan, turns, found[0] if found else "", error)
+    if error is None and runner.errors:
+        error = runner.errors[0][1]
+    return Outcome(plan, runner, found[0] if found else "", error)
 
 
-def _run(turns: ThreadScheduler, plan: Plan, folder: Path, found: list[str]) -> None:
-    cloud = SimulatedCloud(folder, turns=turns)
+def _run(runner: ThreadScheduler, plan: Plan, folder: Path, found: list[str]) -> None:
+    cloud = SimulatedCloud(folder, runner=runner)
     try:
         for name in ("api", "scheduler", *plan.conductors, "agent"):
             cloud.start(name)
-        turns.sleep(0.5)
+        runner.sleep(0.5)
         cloud.own_volumes = frozenset(volume(cloud) for _ in range(2))
         users = Users(cloud, plan.seed)
         wait_for_workflows(cloud)
         schedule_faults(cloud, plan)
-        for worker in [turns.start("user", partial(users.behave, requests), OUTSIDE) for requests in plan.users]:
+        for worker in [runner.start("user", partial(users.behave, requests), OUTSIDE) for requests in plan.users]:
             worker.join()
         _settle(cloud, plan)
         _check_invariants(cloud)
@@ -96,8 +96,8 @@ def _run(turns: ThreadScheduler, plan: Plan, folder: Path, found: list[str]) -> 
 
 def _settle(cloud: SimulatedCloud, plan: Plan) -> None:
     """Faults end, every process runs, workflows end, and reconcilers find nothing more."""
-    turns = cloud.turns
-    turns.at.clear()
+    runner = cloud.runner
+    runner.at.clear()
     cloud.troubles = FaultRates()
     for name in ("api", "scheduler", *plan.conductors, "agent"):
         cloud.start(name)
@@ -122,7 +122,7 @@ def _reconcile(cloud: SimulatedCloud) -> None:
         cloud.repaired += repaired
         if not repaired.total() and not any(memory.suspects for memory in memories.values()):
             return
-        cloud.turns.sleep(GRACE_S + 1.0)
+        cloud.runner.sleep(GRACE_S + 1.0)
 
 
 def _forget_late_events(cloud: SimulatedCloud) -> None:
@@ -133,10 +133,10 @@ def _forget_late_events(cloud: SimulatedCloud) -> None:
 
 
 def wait_for_workflows(cloud: SimulatedCloud) -> None:
-    end = cloud.turns.seconds + REST_S
+    end = cloud.runner.seconds + REST_S
     while live := live_rows(cloud.api):
-        assert cloud.turns.seconds < end, f"these workflows do not end: {live}"
-        cloud.turns.sleep(1.0)
+        assert cloud.runner.seconds < end, f"these workflows do not end: {live}"
+        cloud.runner.sleep(1.0)
 
 
 def _left_reset(cloud: SimulatedCloud) -> list[str]:

@@ -156,13 +156,13 @@ class Users:
         """One user's requests, one after another. Many are refused, and that is fine."""
         for name, wait in requests:
             if wait:
-                self._cloud.turns.sleep(wait)
+                self._cloud.runner.sleep(wait)
             with suppress(KilonovaError):
                 self._ask(name)
 
     def _ask(self, name: str) -> None:
         action = self._create if name == "create" or not self._servers else partial(self._change, name)
-        with self._cloud.turns.inside(self._cloud.processes["api"], ApiDown):
+        with self._cloud.runner.inside(self._cloud.processes["api"], ApiDown):
             action()
 
     def _create(self) -> None:
@@ -246,12 +246,12 @@ def _evacuate(cloud: SimulatedCloud, server: str) -> None:
     """An administrator forces the server's host down for this one request."""
     with preserved():
         move_requests.force_down(cloud, host := find(cloud.api, cloud.context, server).server.host)
-    cloud.turns.start("operator", partial(_force_up, cloud, host), OUTSIDE)
+    cloud.runner.start("operator", partial(_force_up, cloud, host), OUTSIDE)
     move_requests.evacuate(cloud, server)
 
 
 def _force_up(cloud: SimulatedCloud, host: str | None) -> None:
-    cloud.turns.sleep(0.5)
+    cloud.runner.sleep(0.5)
     move_requests.force_down(cloud, host, down=False)
 
 
@@ -272,10 +272,10 @@ def schedule_faults(cloud: SimulatedCloud, plan: Plan) -> None:
     cloud.troubles = plan.troubles
     for moments, fault in ((plan.kills, _kill), (plan.stalls, _stall)):
         for moment in moments:
-            number = cloud.turns.counts[moment.kind] + moment.number
-            cloud.turns.at[moment.kind, number] = partial(fault, cloud, moment)
+            number = cloud.runner.counts[moment.kind] + moment.number
+            cloud.runner.at[moment.kind, number] = partial(fault, cloud, moment)
     for service, after, seconds in plan.away:
-        cloud.turns.start("trouble", partial(_start_outage, cloud, service, after, seconds), OUTSIDE)
+        cloud.runner.start("trouble", partial(_start_outage, cloud, service, after, seconds), OUTSIDE)
 
 
 def _running(cloud: SimulatedCloud, worker: Worker) -> str | None:
@@ -287,26 +287,26 @@ def _kill(cloud: SimulatedCloud, moment: FaultTiming, worker: Worker) -> None:
     name = _running(cloud, worker)
     if name is None:
         return
-    cloud.turns.note(worker, f"KILL {name} for {moment.seconds:.1f} s")
+    cloud.runner.note(worker, f"KILL {name} for {moment.seconds:.1f} s")
     cloud.kill(name)
 
     def come_back() -> None:
-        cloud.turns.sleep(moment.seconds)
+        cloud.runner.sleep(moment.seconds)
         cloud.start(name)
 
-    cloud.turns.start("restart", come_back, OUTSIDE)
+    cloud.runner.start("restart", come_back, OUTSIDE)
 
 
 def _stall(cloud: SimulatedCloud, moment: FaultTiming, worker: Worker) -> None:
     name = _running(cloud, worker)
     if name is not None:
-        cloud.turns.note(worker, f"STALL {name} for {moment.seconds:.1f} s")
-        cloud.processes[name].stalled_until = cloud.turns.seconds + moment.seconds
+        cloud.runner.note(worker, f"STALL {name} for {moment.seconds:.1f} s")
+        cloud.processes[name].stalled_until = cloud.runner.seconds + moment.seconds
 
 
 def _start_outage(cloud: SimulatedCloud, service: str, after: float, seconds: float) -> None:
     away = cloud.troubles.away  # not that of the time after the story
-    cloud.turns.sleep(after)
+    cloud.runner.sleep(after)
     away.add(service)
-    cloud.turns.sleep(seconds)
+    cloud.runner.sleep(seconds)
     away.discard(service)

@@ -60,10 +60,10 @@ class Process:
 class Worker(threading.Thread):
     """A thread that runs only when the scheduler picks it. open: its open write transactions."""
 
-    def __init__(self, turns: ThreadScheduler, name: str, run: Callable[[], object], processes: list[Process]) -> None:
+    def __init__(self, runner: ThreadScheduler, name: str, run: Callable[[], object], processes: list[Process]) -> None:
         super().__init__(name=name, daemon=True)
-        self.turns, self._function = turns, run
-        self.number = next(turns.numbers)
+        self.runner, self._function = runner, run
+        self.number = next(runner.numbers)
         self.processes = processes
         self.gate = threading.Lock()
         self.gate.acquire()
@@ -77,11 +77,11 @@ class Worker(threading.Thread):
     @property
     def doomed(self) -> bool:
         """Whether the process that it works for was killed, or the run is over."""
-        return self.turns.is_over or (bool(self.processes) and not self.processes[-1].alive)
+        return self.runner.is_over or (bool(self.processes) and not self.processes[-1].alive)
 
     def run(self) -> None:
         self.gate.acquire()
-        ids.seed(self.turns.seed * 1_000_003 + self.number)
+        ids.seed(self.runner.seed * 1_000_003 + self.number)
         try:
             if not self.doomed:
                 with context.preserved():
@@ -89,13 +89,13 @@ class Worker(threading.Thread):
         except Killed:
             pass
         except BaseException as error:
-            self.turns.errors.append((self.name, error))
+            self.runner.errors.append((self.name, error))
         finally:
-            self.turns.over(self)
+            self.runner.over(self)
 
     def join(self, timeout: float | None = None) -> None:
         """Wait for its end, in simulated time."""
-        while not self.is_over and self.turns.wait(self.ended, timeout):
+        while not self.is_over and self.runner.wait(self.ended, timeout):
             pass
 
 
@@ -321,8 +321,8 @@ def current() -> Worker:
 class SimulatedClock:
     """A `core.clock.Clock` on the simulated time of a run. No two readings are equal."""
 
-    def __init__(self, turns: ThreadScheduler) -> None:
-        self._turns = turns
+    def __init__(self, runner: ThreadScheduler) -> None:
+        self._turns = runner
 
     def utcnow(self) -> datetime:
         self._turns.seconds += 1e-6

@@ -29,10 +29,10 @@ class Lock:
             return False
         end = None
         while self._taken:
-            turns = current().turns
+            runner = current().runner
             if end is None and timeout >= 0:
-                end = turns.seconds + timeout
-            if not turns.wait(self._line, None if end is None else end - turns.seconds) and self._taken:
+                end = runner.seconds + timeout
+            if not runner.wait(self._line, None if end is None else end - runner.seconds) and self._taken:
                 return False
         self._taken = True
         return True
@@ -40,7 +40,7 @@ class Lock:
     def release(self) -> None:
         self._taken = False
         if self._line:
-            self._line[0].turns.wake(self._line)
+            self._line[0].runner.wake(self._line)
 
     def locked(self) -> bool:
         return self._taken
@@ -68,15 +68,15 @@ class Condition:
     def wait(self, timeout: float | None = None) -> bool:
         self._lock.release()
         try:
-            return current().turns.wait(self._line, timeout)
+            return current().runner.wait(self._line, timeout)
         finally:
             self._lock.acquire()
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
-        turns = current().turns
-        end = None if timeout is None else turns.seconds + timeout
+        runner = current().runner
+        end = None if timeout is None else runner.seconds + timeout
         while not predicate():
-            left = None if end is None else end - turns.seconds
+            left = None if end is None else end - runner.seconds
             if left is not None and left <= 0:
                 return False
             self.wait(left)
@@ -84,7 +84,7 @@ class Condition:
 
     def notify(self, n: int = 1) -> None:
         if self._line:
-            self._line[0].turns.wake(self._line, n)
+            self._line[0].runner.wake(self._line, n)
 
     def notify_all(self) -> None:
         self.notify(len(self._line))
@@ -103,14 +103,14 @@ class Event:
     def set(self) -> None:
         self._is_set = True
         if self._line:
-            self._line[0].turns.wake(self._line)
+            self._line[0].runner.wake(self._line)
 
     def clear(self) -> None:
         self._is_set = False
 
     def wait(self, timeout: float | None = None) -> bool:
         if not self._is_set:
-            current().turns.wait(self._line, timeout)
+            current().runner.wait(self._line, timeout)
         return self._is_set
 
 
@@ -124,7 +124,7 @@ class Threading:
 
 
 def _start(name: str, run: Callable[[], object]) -> threading.Thread:
-    return current().turns.start(name, run)
+    return current().runner.start(name, run)
 
 
 def install() -> None:
@@ -139,7 +139,7 @@ def install() -> None:
 
 def _install_simulated_julianday(connection: Any, _record: object) -> None:
     """Leases and deadlines of the journal go by the clock of the database, which is SQLite's `julianday`."""
-    connection.create_function("julianday", 1, lambda _now: _JULIAN_START + current().turns.seconds / 86400.0)
+    connection.create_function("julianday", 1, lambda _now: _JULIAN_START + current().runner.seconds / 86400.0)
 
 
 _JULIAN_START = 2461041.5  # 2026-01-01

@@ -356,8 +356,8 @@ class Cloud:
         batch += self.cyborg.resolve()
         if isinstance(self.network, SlowNetwork):
             self.network.plugged |= {one["tag"] for one in batch if one["name"] == "network-vif-plugged"}
-        told = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in batch]
-        external_events.deliver(self.process.api, self.context, told)
+        reported = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in batch]
+        external_events.deliver(self.process.api, self.context, reported)
         server_events.mark_delivered(self.files["volumes"], [one for one in batch if one["name"].startswith("volume-")])
         return True
 

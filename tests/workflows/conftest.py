@@ -44,7 +44,7 @@ def cloud(clouds: Callable[..., Cloud]) -> Cloud:
 
 
 @pytest.fixture(scope="module")
-def walk() -> Iterator[ScenarioRunner]:
+def runner() -> Iterator[ScenarioRunner]:
     """One cloud shared by all scenarios. Interfaces are not plugged until the network service reports it."""
     folder = create_fast_temp_folder()
     cloud = new_cloud(folder / "cloud", slow_plug=True)

@@ -131,12 +131,12 @@ class Cyborg:
 
     def resolve(self) -> list[Doc]:
         """Complete or fail every pending binding and return the resulting external events."""
-        told = []
+        events = []
         for arq in self.binding:
             failed = arq["device_rp_uuid"] in self.refuses
             handle = {} if failed else {"attach_handle_type": "PCI", "attach_handle_info": ADDRESS}
             arq |= {"state": "BindFailed" if failed else "Bound"} | handle
-            told.append(
+            events.append(
                 {
                     "name": "accelerator-request-bound",
                     "server_uuid": arq["instance_uuid"],
@@ -144,7 +144,7 @@ class Cyborg:
                     "status": "failed" if failed else "completed",
                 }
             )
-        return told
+        return events
 
     def used_by(self, server: str) -> set[tuple[str, str, str, int]]:
         """Return the (server, provider, resource class, amount) tuples that a server's ARQs use."""

@@ -56,27 +56,29 @@ class Findings:
 # -- allowed end states ------------------------------------------------------------------------------------------------
 
 
-def _assert_carried_out(told: ScenarioResult, plain: ScenarioResult) -> None:
-    if told.answered is not None:
-        assert told.after == plain.after, f"{told.after} is not {plain.after}"
+def _assert_carried_out(result: ScenarioResult, plain: ScenarioResult) -> None:
+    if result.answered is not None:
+        assert result.after == plain.after, f"{result.after} is not {plain.after}"
     else:
-        assert told.after in (plain.before, plain.after), f"{told.after} is neither {plain.before} nor {plain.after}"
+        assert result.after in (plain.before, plain.after), (
+            f"{result.after} is neither {plain.before} nor {plain.after}"
+        )
 
 
-def _assert_deleted(told: ScenarioResult, _plain: ScenarioResult) -> None:
-    assert told.after.vm_state is None, "the server is still there"
-    if "delete" in told.runs:  # else it had no host yet
-        assert told.runs[-1] == "delete", f"the deletion did not wait for {told.runs[-1]}"
+def _assert_deleted(result: ScenarioResult, _plain: ScenarioResult) -> None:
+    assert result.after.vm_state is None, "the server is still there"
+    if "delete" in result.runs:  # else it had no host yet
+        assert result.runs[-1] == "delete", f"the deletion did not wait for {result.runs[-1]}"
 
 
-def _assert_vm_state(vm_state: str | None, told: ScenarioResult, plain: ScenarioResult) -> None:
+def _assert_vm_state(vm_state: str | None, result: ScenarioResult, plain: ScenarioResult) -> None:
     expected = plain.after._replace(vm_state=vm_state)
-    assert told.after == expected, f"{told.after} is not {expected}"
+    assert result.after == expected, f"{result.after} is not {expected}"
 
 
-def _assert_allowed_failure_state(scenario: Scenario, told: ScenarioResult) -> None:
-    allowed = (told.before.vm_state, scenario.ends, *scenario.fails)
-    assert told.after.vm_state in allowed, f"{told.after.vm_state} is none of {allowed}"
+def _assert_allowed_failure_state(scenario: Scenario, result: ScenarioResult) -> None:
+    allowed = (result.before.vm_state, scenario.ends, *scenario.fails)
+    assert result.after.vm_state in allowed, f"{result.after.vm_state} is none of {allowed}"
 
 
 # -- faults at points --------------------------------------------------------------------------------------------------
@@ -164,33 +166,37 @@ def spread(items: list[Any], most: int | None) -> list[Any]:
     return [items[(2 * index + 1) * len(items) // (2 * most)] for index in range(most)]
 
 
-def disturb(walk: ScenarioRunner, scenario: Scenario, how: Disturbance, most: int | None = None) -> int:
+def disturb(runner: ScenarioRunner, scenario: Scenario, how: Disturbance, most: int | None = None) -> int:
     """Run a scenario with the disturbance at each fault point, or at `most` of them. Return the number of runs."""
-    plain, findings = walk.plain(scenario), Findings(scenario)
-    points = spread(_select_points(walk, scenario, plain, how), most)
+    plain, findings = runner.plain(scenario), Findings(scenario)
+    points = spread(_select_points(runner, scenario, plain, how), most)
     for number in points:
         with findings.after(f"{how.name} {plain.points[number - 1]}"):
-            faults = FaultPoints(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
-            told = walk.tell(scenario, faults)
+            faults = FaultPoints(number, lambda: how.act(runner.cloud, runner.server), repaired=how.before_effects)
+            result = runner.run(scenario, faults)
             assert faults.fired, "the fault was not made"
-            assert told.points == plain.points[:number], f"the fault was made {told.points[-1]}"
-            how.end(told, plain)
+            assert result.points == plain.points[:number], f"the fault was made {result.points[-1]}"
+            how.end(result, plain)
     findings.report()
     return len(points)
 
 
-def _select_points(walk: ScenarioRunner, scenario: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
+def _select_points(runner: ScenarioRunner, scenario: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
     """Return the numbers of the fault points to test: of two with only reads between them, the second."""
     kinds = [place.startswith("before") for place in plain.points]
     if how.before_effects:
         return [number for number, looked in enumerate([*kinds[1:], False], 1) if not looked]
     if how.of_server and not plain.server:
         return []
-    known = 0 if walk.begin(scenario)[1] else plain.answered or 0  # the user of a new server gets its id by the answer
+    known = (
+        0 if runner.begin(scenario)[1] else plain.answered or 0
+    )  # the user of a new server gets its id by the answer
     return [number for number, before in enumerate(kinds, 1) if number > known and not before]
 
 
-def kill(walk: ScenarioRunner, scenario: Scenario, failure: StepFailure | None = None, most: int | None = None) -> int:
+def kill(
+    runner: ScenarioRunner, scenario: Scenario, failure: StepFailure | None = None, most: int | None = None
+) -> int:
     """Kill the process at each fault point of a scenario, or at `most` of them. Return the number of points.
 
     failure: a step failure to inject as well.
@@ -199,15 +205,15 @@ def kill(walk: ScenarioRunner, scenario: Scenario, failure: StepFailure | None =
 
     def keep() -> None:
         if faults.passed[-1].startswith("after"):
-            checkpoints[len(faults.passed)] = save(walk.cloud)
+            checkpoints[len(faults.passed)] = save(runner.cloud)
 
     faults, findings = FaultPoints(each=keep), Findings(scenario)
-    plain = walk.tell(scenario, faults, change=failure.change if failure else None, failed=failure is not None)
+    plain = runner.run(scenario, faults, change=failure.change if failure else None, failed=failure is not None)
     for number in spread(list(checkpoints), most):
         checkpoint = checkpoints[number]
         with findings.after(f"killed {plain.points[number - 1]}{f', {failure}' if failure else ''}"):
-            told = walk.survive(scenario, plain, number, checkpoint, change=failure.change if failure else None)
-            _assert_allowed_failure_state(scenario, told) if failure else _assert_carried_out(told, plain)
+            result = runner.survive(scenario, plain, number, checkpoint, change=failure.change if failure else None)
+            _assert_allowed_failure_state(scenario, result) if failure else _assert_carried_out(result, plain)
     findings.report()
     return len(checkpoints)
 
@@ -245,11 +251,11 @@ class StepFailure:
         return outcome
 
 
-def failures_of(walk: ScenarioRunner, scenario: Scenario) -> list[StepFailure]:
+def failures_of(runner: ScenarioRunner, scenario: Scenario) -> list[StepFailure]:
     """Return every possible failure of every step of the workflows that a scenario runs."""
     found = []
     for workflow in WORKFLOWS:
-        if workflow.name in walk.plain(scenario).runs:
+        if workflow.name in runner.plain(scenario).runs:
             alternates = [step for item in workflow.steps if isinstance(item, Alternates) for step in item.steps]
             for step in _flat(workflow):
                 kinds = (False, True) if step in alternates else (False,)
@@ -257,36 +263,36 @@ def failures_of(walk: ScenarioRunner, scenario: Scenario) -> list[StepFailure]:
     return found
 
 
-def fail(walk: ScenarioRunner, scenario: Scenario, most: int | None = None) -> int:
+def fail(runner: ScenarioRunner, scenario: Scenario, most: int | None = None) -> int:
     """Run a scenario with each step failure, or with `most` of them. Return the number of runs."""
-    failures = spread(failures_of(walk, scenario), most)
-    return _fail(walk, scenario, [(str(failure), failure, failure.change) for failure in failures])
+    failures = spread(failures_of(runner, scenario), most)
+    return _fail(runner, scenario, [(str(failure), failure, failure.change) for failure in failures])
 
 
-def repeat(walk: ScenarioRunner, scenario: Scenario, most: int | None = None) -> int:
+def repeat(runner: ScenarioRunner, scenario: Scenario, most: int | None = None) -> int:
     """Run a scenario with every step done twice, then also with failures of the steps that have an undo.
 
     most: the maximum number of failures. Returns the number of runs.
     """
     findings = Findings(scenario)
     with findings.after("with every step done twice"):
-        _assert_carried_out(walk.tell(scenario, FaultPoints(), change=repeat_step), walk.plain(scenario))
+        _assert_carried_out(runner.run(scenario, FaultPoints(), change=repeat_step), runner.plain(scenario))
     findings.report()
-    failures = [one for one in failures_of(walk, scenario) if one.late and not one.retriable]
+    failures = [one for one in failures_of(runner, scenario) if one.late and not one.retriable]
     undone = spread([one for one in failures if one.step.undo is not NOTHING], most)
     return 1 + _fail(
-        walk, scenario, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone]
+        runner, scenario, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone]
     )
 
 
 def _fail(
-    walk: ScenarioRunner, scenario: Scenario, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]
+    runner: ScenarioRunner, scenario: Scenario, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]
 ) -> int:
     findings = Findings(scenario)
     for name, failure, change in failures:
         with findings.after(name):
-            told = walk.tell(scenario, FaultPoints(), change=change, failed=True)
+            result = runner.run(scenario, FaultPoints(), change=change, failed=True)
             assert failure.made, "the step did not fail"
-            _assert_allowed_failure_state(scenario, told)
+            _assert_allowed_failure_state(scenario, result)
     findings.report()
     return len(failures)

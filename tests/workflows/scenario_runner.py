@@ -148,10 +148,10 @@ class ScenarioRunner:
     def plain(self, scenario: Scenario) -> ScenarioResult:
         """Return the cached result of the scenario without any disturbance."""
         if scenario.name not in self._plain:
-            self._plain[scenario.name] = self.tell(scenario, FaultPoints())
+            self._plain[scenario.name] = self.run(scenario, FaultPoints())
         return self._plain[scenario.name]
 
-    def tell(
+    def run(
         self, scenario: Scenario, faults: FaultPoints, *, change: Change | None = None, failed: bool = False
     ) -> ScenarioResult:
         """Run a scenario from its checkpoint to the end, and assert that no resource is leaked or missing.
@@ -178,17 +178,17 @@ class ScenarioRunner:
         return ScenarioResult(tuple(faults.passed), answered, before, after, self.server, runs, not_done)
 
     def survive(
-        self, scenario: Scenario, told: ScenarioResult, number: int, killed: Checkpoint, change: Change | None = None
+        self, scenario: Scenario, result: ScenarioResult, number: int, killed: Checkpoint, change: Change | None = None
     ) -> ScenarioResult:
         """Run the rest of a scenario whose process was killed at the fault point with this number."""
         restore(self.cloud, killed, change)
-        answered = told.answered if told.answered is not None and told.answered < number else None
+        answered = result.answered if result.answered is not None and result.answered < number else None
         self._end(scenario, failed=change is not None)
         return replace(
-            told,
-            points=told.points[:number],
+            result,
+            points=result.points[:number],
             answered=answered,
-            after=_summarize_state(self.cloud, told.server),
+            after=_summarize_state(self.cloud, result.server),
         )
 
     def _request(self, scenario: Scenario, faults: FaultPoints) -> int | None:

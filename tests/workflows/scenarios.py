@@ -329,7 +329,7 @@ def run_with_kills(
     points: list[tuple[When, int]] = [("before", at) for at in range(1, plain.commits + 1)]
     points += [("effect", at) for at in range(1, plain.effects + 1)]
     points += [("after", at) for at in range(1, plain.commits + 1)]
-    told = 0
+    run_count = 0
     for when, at in points[::stride]:
         for every in whole:
             if when == "after" and not every:  # what a new conductor finds then, it finds after the next "before" too
@@ -340,8 +340,8 @@ def run_with_kills(
                 one(faults, every)
             except Exception as error:
                 raise AssertionError(f"{where}: {error!r}") from error
-            told += faults.fired
-    return told
+            run_count += faults.fired
+    return run_count
 
 
 class _AdoptedRun:
@@ -396,7 +396,7 @@ def run_with_interruptions(
 
     These are the points at which a concurrent request can interleave. Returns the number of interruptions.
     """
-    told = 0
+    run_count = 0
     for when in ("after", "effect"):
         at = 0
         while True:
@@ -413,8 +413,8 @@ def run_with_interruptions(
                 raise AssertionError(f"interrupted after {when} {at}: {error!r}") from error
             if not faults.fired:
                 break
-            told += 1
-    return told
+            run_count += 1
+    return run_count
 
 
 def run_for(cloud: Cloud, seconds: float) -> None:

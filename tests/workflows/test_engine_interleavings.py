@@ -109,14 +109,14 @@ class Interleavings(RuleBasedStateMachine):
         expire_leases(*self.api.database(CELL))
 
     @precondition(lambda self: len(self.processes) > 1)
-    @rule(which=st.integers(0, 2), turns=st.integers(1, 20))
-    def a_stalled_conductor_is_adopted_and_goes_on(self, which: int, turns: int) -> None:
+    @rule(which=st.integers(0, 2), runner=st.integers(1, 20))
+    def a_stalled_conductor_is_adopted_and_goes_on(self, which: int, runner: int) -> None:
         stalled = self.some(which)
         other = next(process for process in self.processes if process is not stalled)
         self.stall()
         other.engine.renew()
         other.engine.poll()
-        for _ in range(turns):
+        for _ in range(runner):
             other.pool.run_one()
             self.bus_pool.run_one()
             self.plug_all(other)

@@ -47,8 +47,8 @@ def test_workflows_that_override_others_wait_for_them_first() -> None:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
-def test_undisturbed(walk, scenario):
-    told = walk.plain(scenario)
+def test_undisturbed(runner, scenario):
+    told = runner.plain(scenario)
     assert told.after.vm_state == scenario.ends
     assert set(told.runs) >= set(scenario.runs)
     assert told.failed == (), "a workflow failed though nothing disturbed it: see the log"
@@ -57,51 +57,51 @@ def test_undisturbed(walk, scenario):
 
 @pytest.mark.slow(sample=10)
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
-def test_killed_anywhere(walk, scenario, most):
-    assert fault_injection.kill(walk, scenario, most=most) > 0
+def test_killed_anywhere(runner, scenario, most):
+    assert fault_injection.kill(runner, scenario, most=most) > 0
 
 
 @cases(ONE_PER_WORKFLOW, sampled=())
-def test_killed_anywhere_while_its_last_step_fails(walk, scenario, most):
-    own = [one for one in failures_of(walk, scenario) if one.workflow.name == scenario.runs[-1]]
-    assert fault_injection.kill(walk, scenario, [one for one in own if one.late and not one.retriable][-1], most) > 0
+def test_killed_anywhere_while_its_last_step_fails(runner, scenario, most):
+    own = [one for one in failures_of(runner, scenario) if one.workflow.name == scenario.runs[-1]]
+    assert fault_injection.kill(runner, scenario, [one for one in own if one.late and not one.retriable][-1], most) > 0
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
-def test_taken_over_by_another_conductor_anywhere(walk, scenario, most):
-    assert disturb(walk, scenario, TAKE_OVER, most) > 0
+def test_taken_over_by_another_conductor_anywhere(runner, scenario, most):
+    assert disturb(runner, scenario, TAKE_OVER, most) > 0
 
 
 @cases(
     [scenario for scenario in SCENARIOS if scenario.has_server],
     sampled=[one for one in ONE_PER_WORKFLOW if one.has_server],
 )
-def test_deleted_anywhere(walk, scenario, most):
-    assert disturb(walk, scenario, DELETE, most) > 0
+def test_deleted_anywhere(runner, scenario, most):
+    assert disturb(runner, scenario, DELETE, most) > 0
 
 
 @cases([scenario for scenario in ONE_PER_WORKFLOW if scenario.has_server], sampled=[BY_NAME["confirmResize"]])
-def test_deleted_anywhere_during_an_outage(walk, scenario, most):
-    assert disturb(walk, scenario, DELETE_DURING_OUTAGE, most) > 0
+def test_deleted_anywhere_during_an_outage(runner, scenario, most):
+    assert disturb(runner, scenario, DELETE_DURING_OUTAGE, most) > 0
 
 
 @cases([scenario for scenario in SCENARIOS if overrides_of(scenario)])
-def test_overridden_anywhere(walk, scenario, most):
+def test_overridden_anywhere(runner, scenario, most):
     for other in overrides_of(scenario):
-        assert disturb(walk, scenario, other, most) > 0
+        assert disturb(runner, scenario, other, most) > 0
 
 
 @pytest.mark.slow(sample=10)
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
-def test_failing_at_each_step(walk, scenario, most):
-    assert fault_injection.fail(walk, scenario, most) >= min(2, most or 2)
+def test_failing_at_each_step(runner, scenario, most):
+    assert fault_injection.fail(runner, scenario, most) >= min(2, most or 2)
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
-def test_every_do_and_undo_twice(walk, scenario, most):
-    assert fault_injection.repeat(walk, scenario, most) >= 1
+def test_every_do_and_undo_twice(runner, scenario, most):
+    assert fault_injection.repeat(runner, scenario, most) >= 1
 
 
 @cases(SCENARIOS, sampled=[BY_NAME[name] for name in ("create", "delete", "resize", "os-migrateLive", "attach-volume")])
-def test_with_a_transport_fault(walk, scenario, most):
-    assert transport_faults.inject_transport_faults(walk, scenario, everywhere=most is None) > 0
+def test_with_a_transport_fault(runner, scenario, most):
+    assert transport_faults.inject_transport_faults(runner, scenario, everywhere=most is None) > 0

@@ -28,24 +28,24 @@ from tests.workflows.workflow_scenarios import BY_NAME, list_missing_scenarios
 pytestmark = pytest.mark.integration
 
 
-def test_an_undo_that_forgets_the_allocation(walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_undo_that_forgets_the_allocation(runner: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     def forgetful(api: Any, run: Any) -> None:
         return None
 
     monkeypatch.setattr(build.unclaim, "__code__", forgetful.__code__)
     with pytest.raises(AssertionError, match=r"build_with_accelerators, failed [\s\S]*VCPU"):
-        fault_injection.fail(walk, BY_NAME["build_with_accelerators"])
+        fault_injection.fail(runner, BY_NAME["build_with_accelerators"])
 
 
-def test_a_workflow_that_a_delete_does_not_cancel(walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_workflow_that_a_delete_does_not_cancel(runner: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     others = {row.workflow for row in ACTIONS}
     monkeypatch.setattr(actions, "get_overridden_workflows", lambda _row: others)
     with pytest.raises(AssertionError, match="build_with_accelerators, deleted after"):
-        disturb(walk, BY_NAME["build_with_accelerators"], DELETE)
+        disturb(runner, BY_NAME["build_with_accelerators"], DELETE)
 
 
 def test_a_volume_that_is_reserved_before_anything_is_journaled(
-    walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch
+    runner: ScenarioRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def attach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, **_options: Any) -> None:
         server, cell = require_cell(found)
@@ -64,15 +64,15 @@ def test_a_volume_that_is_reserved_before_anything_is_journaled(
 
     monkeypatch.setattr(volume_attachments, "attach", attach)
     with pytest.raises(AssertionError, match="attach-volume, killed after volume POST"):
-        fault_injection.kill(walk, BY_NAME["attach-volume"])
+        fault_injection.kill(runner, BY_NAME["attach-volume"])
 
 
-def test_a_pause_that_ends_after_a_later_hard_reboot(walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pause_that_ends_after_a_later_hard_reboot(runner: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     pause = BY_NAME["pause"]
     (reboot,) = overrides_of(pause)
     monkeypatch.setattr(actions, "get_overridden_workflows", lambda _row: ())
     with pytest.raises(AssertionError, match="pause, overridden by reboot-hard after"):
-        disturb(walk, pause, reboot)
+        disturb(runner, pause, reboot)
 
 
 def test_a_workflow_or_an_action_without_a_scenario() -> None:

@@ -93,7 +93,7 @@ class Interleavings(RuleBasedStateMachine):
             self._do(whole, self.cloud.process.pool.run_one)
 
     @rule(whole=st.booleans())
-    def tell(self, whole: bool) -> None:
+    def run(self, whole: bool) -> None:
         self._do(whole, self.cloud.pump)
 
     @rule(whole=st.booleans())

@@ -42,14 +42,14 @@ def stall_next_request(monkeypatch, cloud, meanwhile):
 
 @pytest.mark.slow(sample=10)
 @pytest.mark.parametrize("name", ACTIONS)
-def test_nothing_changes_and_nothing_is_left(walk, name, monkeypatch):
+def test_nothing_changes_and_nothing_is_left(runner, name, monkeypatch):
     scenario, faults = BY_NAME[name], FaultPoints()
-    walk.begin(scenario)
-    stall_next_request(monkeypatch, walk.cloud, lambda: setattr(faults, "fired", True))
-    told = walk.tell(scenario, faults)
+    runner.begin(scenario)
+    stall_next_request(monkeypatch, runner.cloud, lambda: setattr(faults, "fired", True))
+    result = runner.run(scenario, faults)
     assert faults.fired
-    assert told.failed[:1] == scenario.runs[:1]
-    assert told.after == told.before
+    assert result.failed[:1] == scenario.runs[:1]
+    assert result.after == result.before
 
 
 def test_a_port_that_a_later_request_has_attached_stays_bound(cloud, monkeypatch):

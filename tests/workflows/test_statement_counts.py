@@ -41,21 +41,21 @@ TABLE: Final = Path(__file__).with_name("statement_counts.txt")
 
 
 @pytest.mark.parametrize("scenario", COUNTED.values(), ids=COUNTED)
-def test_a_scenario_costs_no_more_statements_than_before(walk: ScenarioRunner, scenario: Scenario) -> None:
-    _run(walk, scenario)
-    compiled = count_compiled(*walk.cloud.files.values())
-    texts, messages = _run(walk, scenario)
+def test_a_scenario_costs_no_more_statements_than_before(runner: ScenarioRunner, scenario: Scenario) -> None:
+    _run(runner, scenario)
+    compiled = count_compiled(*runner.cloud.files.values())
+    texts, messages = _run(runner, scenario)
     verbs = [verb for text in texts for verb in text.split()[:1]]
     commits = verbs.count("COMMIT")
     assert commits > 0, "nothing was recorded"
     check_counts(TABLE, scenario.name, (len(verbs) - commits, commits, messages), COUNTED)
-    assert count_compiled(*walk.cloud.files.values()) == compiled, "the second run has compiled SQL"
+    assert count_compiled(*runner.cloud.files.values()) == compiled, "the second run has compiled SQL"
 
 
-def _run(walk: ScenarioRunner, scenario: Scenario) -> tuple[list[str], int]:
+def _run(runner: ScenarioRunner, scenario: Scenario) -> tuple[list[str], int]:
     """Run a scenario, and return its statements and the number of its RPC requests."""
-    checkpoint, server = walk.begin(scenario)
-    cloud = walk.cloud
+    checkpoint, server = runner.begin(scenario)
+    cloud = runner.cloud
     restore(cloud, checkpoint)
     texts: list[str] = []
     send = mock.Mock(wraps=codec.encode_request)

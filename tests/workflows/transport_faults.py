@@ -61,12 +61,12 @@ def _select_faults(kind: str, occasions: int, everywhere: bool) -> list[tuple[in
     return [(1 + occasions * index // (len(ways) + 1), how) for index, how in enumerate(ways, 1) if occasions]
 
 
-def inject_transport_faults(walk: ScenarioRunner, scenario: Scenario, *, everywhere: bool) -> int:
+def inject_transport_faults(runner: ScenarioRunner, scenario: Scenario, *, everywhere: bool) -> int:
     """Run a scenario repeatedly, with one transport fault each time. Returns the number of faults."""
-    walk.plain(scenario)  # clients ask for some things only the first time
+    runner.plain(scenario)  # clients ask for some things only the first time
     findings, made = Findings(scenario), 0
     # One run can have a request that the others lack, for example when an entry of a client's cache expires.
-    runs = [(counting, walk.tell(scenario, counting)) for counting in (TransportFault(), TransportFault())]
+    runs = [(counting, runner.run(scenario, counting)) for counting in (TransportFault(), TransportFault())]
     counting, plain = min(runs, key=lambda run: len(run[0].occasions["request"]))
     for kind, occasions in counting.occasions.items():
         for number, how in _select_faults(kind, len(occasions), everywhere):
@@ -74,12 +74,12 @@ def inject_transport_faults(walk: ScenarioRunner, scenario: Scenario, *, everywh
                 continue  # the answer for an image that its user has protected, which is to stay
             with findings.after(f"{kind} {number} ({occasions[number - 1]}) {how}"):
                 faults = TransportFault(kind, number, how)
-                told = walk.tell(scenario, faults, failed=kind == "request")
+                result = runner.run(scenario, faults, failed=kind == "request")
                 assert faults.fired, "the fault was not made"
                 made += 1
                 if kind == "request":
-                    _assert_allowed_failure_state(scenario, told)
-                elif told.server == plain.server:  # else its user has not learnt the id of the new server
-                    _assert_carried_out(told, plain)
+                    _assert_allowed_failure_state(scenario, result)
+                elif result.server == plain.server:  # else its user has not learnt the id of the new server
+                    _assert_carried_out(result, plain)
     findings.report()
     return made

@@ -22,15 +22,15 @@ DRAINED = [f"sim-{number:04}" for number in range(1, 21)]
 
 def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> None:
     with one_process(tmp_path, hosts=40) as made:
-        people, process = DeploymentUsers(made), made.processes["cloud"]
-        people.settle_in(40)
-        admin = people.admin.at("2.74")
-        create(people.demo, min_count=60)
-        wait_until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 60, 120)
-        for row in people.servers()[::5]:
-            act(people.demo, row["id"], "os-stop")
-            wait_for_status(people.demo, row["id"], "SHUTOFF")
-        before = {row["id"]: row["status"] for row in people.servers()}
+        users, process = DeploymentUsers(made), made.processes["cloud"]
+        users.settle_in(40)
+        admin = users.admin.at("2.74")
+        create(users.demo, min_count=60)
+        wait_until(lambda: [row["status"] for row in users.servers()] == ["ACTIVE"] * 60, 120)
+        for row in users.servers()[::5]:
+            act(users.demo, row["id"], "os-stop")
+            wait_for_status(users.demo, row["id"], "SHUTOFF")
+        before = {row["id"]: row["status"] for row in users.servers()}
 
         def ended(path: str) -> Any:
             batch = admin.get(path, service="/scheduler")["batch"]
@@ -52,4 +52,4 @@ def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> No
         assert {row["id"]: row["status"] for row in after} == before
         assert {row[HOST] for row in after}.isdisjoint(DRAINED)
         assert len(admin.get("/os-migrations")["migrations"]) == moves >= 20
-        assert find_inconsistencies(people, set()) == {}
+        assert find_inconsistencies(users, set()) == {}

@@ -44,10 +44,10 @@ class Cloud:
         handlers = AgentReports(self.cell, self.api, CELL, self.bus).handlers()
         take = handlers["host_reports"]
 
-        def reports(ctx: Any, told: HostReports) -> Any:
-            self.reported.extend(report.host for report in told.reports)
-            self.messages.append(told)
-            return take(ctx, told)
+        def reports(ctx: Any, message: HostReports) -> Any:
+            self.reported.extend(report.host for report in message.reports)
+            self.messages.append(message)
+            return take(ctx, message)
 
         own = {**handlers, "host_reports": reports, "verb_report": lambda *_: None}
         self.end_conductor = self.bus.serve("conductor", own)

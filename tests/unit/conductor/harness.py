@@ -29,11 +29,11 @@ class ConductorHarness:
         self.seen.append((agent, epoch, tuple(in_hand)))
 
     def with_scheduler(self) -> None:
-        self.bus.serve("scheduler", {"hosts_changed": lambda _ctx, told: self.changed.extend(told.hosts)})
+        self.bus.serve("scheduler", {"hosts_changed": lambda _ctx, reported: self.changed.extend(reported.hosts)})
 
     def report(self, *names: str, agent: str = "a1", epoch: int = 1, **changes: Any) -> HeartbeatReply:
-        told = tuple(report(name, **changes) for name in names)
-        return self.bus.call(calls.host_reports, HostReports(agent, epoch, 74, told))
+        reported = tuple(report(name, **changes) for name in names)
+        return self.bus.call(calls.host_reports, HostReports(agent, epoch, 74, reported))
 
     def beat(self, epoch: int = 1, count: int = 1, **more: Any) -> HeartbeatReply:
         return self.bus.call(calls.agent_beat, AgentHeartbeat("a1", epoch, count, **more))

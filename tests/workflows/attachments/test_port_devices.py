@@ -246,7 +246,7 @@ class CheckingRunner(ScenarioRunner):
 
 
 @pytest.fixture(scope="module")
-def walk():
+def runner():
     folder = create_fast_temp_folder()
     cloud = new_cloud(folder / "cloud", slow_plug=True, **OPTIONS)
     yield CheckingRunner(cloud)
@@ -259,25 +259,25 @@ each_scenario = pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenar
 
 @pytest.mark.full
 @each_scenario
-def test_ports_and_guests_agree_after_each_action(walk, scenario):
-    told = walk.plain(scenario)
+def test_ports_and_guests_agree_after_each_action(runner, scenario):
+    told = runner.plain(scenario)
     assert (told.after.vm_state, told.failed) == (scenario.ends, ())
 
 
 @pytest.mark.full
 @each_scenario
-def test_ports_and_guests_agree_after_a_kill_anywhere(walk, scenario):
-    assert fault_injection.kill(walk, scenario) > 0
+def test_ports_and_guests_agree_after_a_kill_anywhere(runner, scenario):
+    assert fault_injection.kill(runner, scenario) > 0
 
 
 @pytest.mark.full
 @each_scenario
-def test_ports_and_guests_agree_after_a_failure_of_each_step(walk, scenario):
-    assert fault_injection.fail(walk, scenario) > 0
+def test_ports_and_guests_agree_after_a_failure_of_each_step(runner, scenario):
+    assert fault_injection.fail(runner, scenario) > 0
 
 
 @pytest.mark.full
 @each_scenario
 @pytest.mark.parametrize("how", [fault_injection.TAKE_OVER, fault_injection.DELETE], ids=lambda how: how.name)
-def test_ports_and_guests_agree_after_a_disturbance_anywhere(walk, scenario, how):
-    assert fault_injection.disturb(walk, scenario, how) > 0
+def test_ports_and_guests_agree_after_a_disturbance_anywhere(runner, scenario, how):
+    assert fault_injection.disturb(runner, scenario, how) > 0

@@ -55,9 +55,9 @@ def configure(cloud: Cloud, **options: int) -> None:
 
 
 @pytest.mark.parametrize("scenario", ["resize", "revertResize", "evacuate"])
-def test_two_guests_of_a_server_never_run(walk: ScenarioRunner, scenario: str) -> None:
+def test_two_guests_of_a_server_never_run(runner: ScenarioRunner, scenario: str) -> None:
     twice: list[str] = []
-    walk.tell(BY_NAME[scenario], FaultPoints(each=lambda: twice.extend(running_twice(walk.cloud))))
+    runner.run(BY_NAME[scenario], FaultPoints(each=lambda: twice.extend(running_twice(runner.cloud))))
     assert twice == []
 
 
@@ -251,18 +251,18 @@ def test_a_server_in_the_wrong_cell_keeps_its_guest_and_changes_its_cell(cloud: 
 
 
 @pytest.mark.integration
-def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioRunner) -> None:
+def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(runner: ScenarioRunner) -> None:
     scenario, refused = BY_NAME["change-cell"], []
 
     def lock() -> None:
         try:
-            move_requests.build_requester(lock_and_reset.lock, None)(walk.cloud, walk.server)
+            move_requests.build_requester(lock_and_reset.lock, None)(runner.cloud, runner.server)
         except servers.ChangingCell:
             refused.append(number)
 
-    for number in range(1, len(walk.plain(scenario).points) + 1):
-        walk.tell(scenario, FaultPoints(number, lock))
-        assert bool(get_live_servers(walk.cloud)[walk.server][1].locked_by) == (number not in refused)
+    for number in range(1, len(runner.plain(scenario).points) + 1):
+        runner.run(scenario, FaultPoints(number, lock))
+        assert bool(get_live_servers(runner.cloud)[runner.server][1].locked_by) == (number not in refused)
     assert refused
 
 
