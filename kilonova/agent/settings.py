@@ -9,13 +9,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from oslo_config import cfg
+
 from kilonova.agent.consoles import get_proxy_urls
-from kilonova.agent.mdev_types import read_types
 from kilonova.agent.provider_config import ProviderConfig, load_directory
 from kilonova.agent.reserved_pages import ReservedPages, parse_entries
 from kilonova.bus.live_migration import Steering
+from kilonova.conf.config_files import describe_invalid
+from kilonova.conf.groups.devices import build_type_options
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
+from kilonova.core.pci.addresses import is_address
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
 from kilonova.core.pci.mdev import MdevType
 
@@ -97,7 +101,7 @@ class AgentSettings:
             cls,
             conf,
             device_spec=devices,
-            mdev_types=read_types(conf),
+            mdev_types=_read_mdev_types(conf),
             provider_configs=configs,
             console_proxies=proxies,
             reserved_huge_pages=pages,
@@ -112,3 +116,28 @@ def _load_provider_configs(conf: Any) -> dict[str, ProviderConfig]:
     if directory and conf.get_location("provider_config_location", "compute").location.is_user_controlled:
         LOG.warning("[compute] provider_config_location %s does not exist, so no provider.yaml is read", directory)
     return {}
+
+
+def _read_mdev_types(conf: Any) -> tuple[MdevType, ...]:
+    """Return the enabled types of mediated devices. Raises ConfigError if a device could have several."""
+    types = tuple(_read_mdev_type(conf, name) for name in dict.fromkeys(conf.devices.enabled_mdev_types))
+    addresses = [address for row in types for address in row.device_addresses]
+    if repeated := sorted({address for address in addresses if addresses.count(address) > 1}):
+        raise ConfigError(f"[devices] enabled_mdev_types: {repeated[0]} is in the device_addresses of several types.")
+    return types
+
+
+def _read_mdev_type(conf: Any, name: str) -> MdevType:
+    title = f"mdev_{name}"
+    conf.register_opts(build_type_options(name), group=title)
+
+    def read(option: str) -> Any:
+        try:
+            return conf[title][option]
+        except (ValueError, cfg.Error) as error:
+            raise ConfigError(f"[{title}] {option} cannot be used: {describe_invalid(error)}.") from None
+
+    addresses = tuple(dict.fromkeys(address.lower() for address in read("device_addresses")))
+    if malformed := [address for address in addresses if not is_address(address)]:
+        raise ConfigError(f"[{title}] device_addresses has {malformed[0]!r}; a PCI address looks like 0000:84:00.0.")
+    return MdevType(name, addresses, read("mdev_class"), read("max_instances"))

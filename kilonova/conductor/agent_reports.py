@@ -7,8 +7,9 @@ scheduler is notified of every change. This module must not depend on how agents
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -17,16 +18,18 @@ from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostsChanged
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import ProgressReport, migration_progress
-from kilonova.bus.notifications import Notifications
+from kilonova.bus.notification_payloads import ErrorFault, build_exception_payload
+from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
 from kilonova.compute.notifications.resources import send_compute_services
-from kilonova.conductor import guest_power_events, host_notifications
+from kilonova.conductor import guest_power_events
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
 from kilonova.core.host_faults import UNREACHABLE, describe
 from kilonova.core.server import Server
-from kilonova.db.queries import host_faults, host_metrics, host_recoveries, hosts, migrations, servers
+from kilonova.db.queries import compute_nodes, host_faults, host_metrics, host_recoveries, hosts, migrations, servers
+from kilonova.db.queries.host_metrics import MeasuredNode
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)
@@ -126,7 +129,7 @@ class AgentReports:
             LOG.info("The fault of host %s has ended", host)
         self._notify_scheduler(changes.switched)
         unreachable = [host for host in changes.begun if faults[host] == UNREACHABLE]
-        host_notifications.send_unreachable(self._notifications, self._cell, unreachable)
+        send_unreachable(self._notifications, self._cell, unreachable)
         send_compute_services(self._notifications, "update", self._cell, changes.switched)
 
     def _handle_guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
@@ -154,7 +157,7 @@ class AgentReports:
         """Store a new measurement of an agent's hosts. Hosts that the agent has not registered are left out."""
         nodes = [node for node in host_metrics.list_nodes(self._cell, agent) if node.host in metrics.values]
         host_metrics.store(self._cell, agent, {node.host: _to_metrics_column(metrics, node.host) for node in nodes})
-        host_notifications.send_metrics(self._notifications, nodes, metrics)
+        send_metrics(self._notifications, nodes, metrics)
 
     def _handle_host_reports(self, _ctx: Context, message: HostReports) -> HeartbeatReply:
         if message.metrics is not None and not message.reports:
@@ -214,3 +217,35 @@ def to_node_row(report: HostReport, metrics: HostMetrics | None = None) -> dict[
     row["free_ram_mb"] = report.memory_mb - report.memory_mb_used
     row["free_disk_gb"] = report.local_gb - report.local_gb_used
     return row
+
+
+def send_metrics(notifications: Notifications, nodes: Sequence[MeasuredNode], metrics: HostMetrics) -> None:
+    """Send a new measurement of each host: `metrics.update`, and `compute.metrics.update` in the legacy format."""
+    for node in nodes if notifications.enabled else ():
+        legacy, versioned = (partial(_build_metrics, node, metrics, versioned=each) for each in (False, True))
+        notifications.send("compute.metrics.update", legacy, f"compute.{node.node}", versioned=False)
+        notifications.send("metrics.update", versioned, f"nova-compute:{node.host}", versioned=True)
+
+
+def _build_metrics(node: MeasuredNode, metrics: HostMetrics, *, versioned: bool) -> dict[str, Any]:
+    host = {"host": node.host, "host_ip": node.host_ip, "nodename": node.node}
+    rows = [row | {"source": metrics.source} for row in metrics.list_for_host(node.host)]
+    if not versioned:  # where percentages are fractions
+        rows = [row | {"value": row["value"] / 100} if row["name"].endswith(".percent") else row for row in rows]
+        return host | {"metrics": [row | {"timestamp": clock.iso_micro(metrics.timestamp)} for row in rows]}
+    more = {"timestamp": clock.iso_z(metrics.timestamp), "numa_membw_values": None}
+    payloads = [wrap_versioned("MetricPayload", "1.0", row | more) for row in rows]
+    return wrap_versioned("MetricsPayload", "1.0", host | {"metrics": payloads})
+
+
+def send_unreachable(notifications: Notifications, cell: Database, hosts: Collection[str]) -> None:
+    """Send `libvirt.connect.error` for hosts whose hypervisor has become unreachable."""
+    if not hosts or not notifications.is_enabled(versioned=True):
+        return
+    with cell.read() as connection:
+        nodes = compute_nodes.list_for_hosts(connection, sorted(hosts))
+    for node in nodes:
+        fault = ErrorFault("connect", "hypervisor_unavailable", f"The hypervisor of host {node.host} is unreachable.")
+        fields = {"ip": node.host_ip or "", "reason": build_exception_payload(fault)}
+        payload = partial(wrap_versioned, "LibvirtErrorPayload", "1.0", fields)
+        notifications.send("libvirt.connect.error", payload, f"nova-compute:{node.host}", versioned=True, error=True)

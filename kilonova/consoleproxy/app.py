@@ -10,17 +10,16 @@ import asyncio
 import logging
 from asyncio import StreamReader, StreamWriter
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC
 from functools import partial
 from typing import Any, Final
-from urllib.parse import parse_qs
+from urllib.parse import parse_qs, urlsplit
 
 from kilonova.compute.servers.remote_consoles import FoundConsole
 from kilonova.consoleproxy import static_files, vnc_security
 from kilonova.consoleproxy.guest_connection import connect
-from kilonova.consoleproxy.origin import is_allowed
 from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.core import clock
 from kilonova.core.errors import Forbidden, KilonovaError
@@ -38,6 +37,7 @@ ConsoleLookup = Callable[[str], FoundConsole]
 _CHUNK_SIZE: Final = 65536  # bytes
 _GREETING_SECONDS: Final = 30.0
 _SUBPROTOCOL: Final = "binary"
+_HTTP_SCHEMES = {"ws": "http", "wss": "https"}
 
 
 class TooManyConsoles(Forbidden):
@@ -90,7 +90,7 @@ class ConsoleProxy:
         Raises InvalidOrigin if the page's origin is not allowed, and ConsoleUnreachable if the connection fails.
         """
         token, headers = console.token, dict(scope["headers"])
-        if not is_allowed(headers, token.access_url_base, self._settings.origins):
+        if not _is_origin_allowed(headers, token.access_url_base, self._settings.origins):
             raise InvalidOrigin(origin=headers[b"origin"].decode("latin-1"))
         security = self._settings.vnc_security if token.console_type == "novnc" else None
         reader, writer = await connect(console.address, security)
@@ -185,3 +185,21 @@ async def _send_file(scope: Message, send: Send) -> None:
     ]
     await send({"type": "http.response.start", "status": status, "headers": headers})
     await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else content.body})
+
+
+def _is_origin_allowed(headers: Mapping[bytes, bytes], proxy_url: str, allowed_hosts: Collection[str]) -> bool:
+    """Return whether a websocket's Origin is the proxy's own host or one of `allowed_hosts`.
+
+    The origin must also have the scheme of the proxy's URL. Clients other than browsers send no Origin, and are
+    allowed.
+    """
+    text = headers.get(b"origin")
+    if text is None:
+        return True
+    try:
+        origin, host = urlsplit(text.decode("latin-1")), urlsplit(f"//{headers.get(b'host', b'').decode('latin-1')}")
+        scheme = urlsplit(proxy_url).scheme
+        known = bool(origin.hostname) and origin.hostname in (host.hostname, *allowed_hosts)
+    except ValueError:  # no valid address
+        return False
+    return known and origin.scheme == _HTTP_SCHEMES.get(scheme, scheme)

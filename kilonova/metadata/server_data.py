@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
+from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import instance_metadata
+from kilonova.compute.servers import agent_rpc, instance_metadata
 from kilonova.compute.servers.instance_metadata import GuestData
+from kilonova.core.concurrency import runtime
+from kilonova.core.context import service_context
 from kilonova.core.server import Server
-from kilonova.metadata import device_addresses
 from kilonova.metadata.settings import MetadataSettings
 
 LATEST = "latest"
+LOG = logging.getLogger(__name__)
+
+_TIMEOUT_S: Final = 3.0  # seconds; cloud-init gives up after ten
+_call_slots = threading.BoundedSemaphore(32)
 
 
 @dataclass(frozen=True)
@@ -47,7 +54,7 @@ class ServerMetadata:
             given = self.given_addresses
             return {
                 address.device: address
-                for address in (device_addresses.fetch(self.api, self.server) if given is None else given)
+                for address in (fetch_device_addresses(self.api, self.server) if given is None else given)
             }
 
         return self._fetch_once("addresses", fetch)
@@ -96,3 +103,25 @@ class ServerMetadata:
 def format_listing(names: list[str]) -> bytes:
     """Format a directory listing as text, one name per line."""
     return "\n".join(names).encode()
+
+
+def fetch_device_addresses(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
+    """Fetch the bus addresses of a server's devices from its host's agent.
+
+    Returns no addresses if the agent or broker does not respond within a few seconds, since the guest needs the rest of
+    its metadata.
+    """
+    addresses: list[DeviceAddress] = []
+
+    def call() -> None:
+        request, ctx = GetDiagnostics(server.host or "", server.uuid), service_context(overwrite=False)
+        try:
+            addresses.extend(agent_rpc.call_agent(api, ctx, server, guest_diagnostics, request).addresses)
+        except Exception as error:
+            LOG.warning("Failed to get the device bus addresses for the metadata of server %s: %s", server.uuid, error)
+        finally:
+            _call_slots.release()
+
+    if _call_slots.acquire(blocking=False):
+        runtime.start("bus-addresses", call).join(_TIMEOUT_S)
+    return tuple(addresses)

@@ -10,11 +10,13 @@ import msgspec
 
 from kilonova.clients.placement import Candidates as Answer
 from kilonova.core import clock
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import group_policies, ranked_hosts
-from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
+from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.explain.no_candidates import explain_rejection, explain_shortage
+from kilonova.scheduler.guest_features import pins_all_cpus
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
 from kilonova.scheduler.pipeline_components import Pipeline, get_plugin_names
 from kilonova.scheduler.pipeline_stages import (
@@ -30,6 +32,7 @@ from kilonova.scheduler.ranked_hosts import HostList
 from kilonova.scheduler.ranked_hosts_cache import HostListCache
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import UNLIMITED_HINTS, to_query
+from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.topology import with_devices, with_offers
 
 LOG = logging.getLogger(__name__)
@@ -230,3 +233,36 @@ def _build_host_list(
             pipeline.filters, pipeline.weighers, request, activity, candidates, states, position, trace
         )
     return request, hosts
+
+
+def query_candidates(
+    client: PlacementClient,
+    spec: RequestSpec,
+    additions: Additions,
+    settings: SchedulerSettings,
+    *,
+    in_tree: str | None,
+    limit: int | None,
+) -> tuple[str, Answer | None]:
+    """Query Placement for allocation candidates and return the query string and the response.
+
+    The response is None after an error, which the client has logged. A flavor with pinned CPUs is queried as PCPU and
+    again as VCPU, because hosts of older releases report all CPUs as VCPU. The candidates of the second query come
+    last.
+    """
+    query = to_query(spec, additions, in_tree=in_tree, limit=limit)
+    response = client.get_allocation_candidates(query, VERSION)
+    if not pins_all_cpus(spec) or settings.disable_fallback_pcpu_query:
+        return query, response
+    LOG.debug("Also querying for VCPU, because hosts of an older release report pinned CPUs as VCPU")
+    fallback = to_query(spec, additions, in_tree=in_tree, limit=limit, pinned=False)
+    return query, _merge_responses(response, client.get_allocation_candidates(fallback, VERSION))
+
+
+def _merge_responses(first: Answer | None, second: Answer | None) -> Answer | None:
+    if first is None or second is None:
+        return first or second
+    return Answer(
+        [*first.allocation_requests, *second.allocation_requests],
+        {**second.provider_summaries, **first.provider_summaries},
+    )

@@ -6,7 +6,9 @@ This module must not depend on its callers, nor on how servers are built.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -39,7 +41,6 @@ from kilonova.scheduler.decision_trace import RecentTraces, Trace, TraceSink, re
 from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, simulation
 from kilonova.scheduler.explain.decision_report import build_decision
 from kilonova.scheduler.filters.other_servers_filter import list_hinted_servers
-from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
 from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot
@@ -57,6 +58,44 @@ LOG = logging.getLogger(__name__)
 
 GROUP_ATTEMPTS = 100
 """Maximum repetitions of a decision whose host was refused because another scheduler placed members of the group."""
+
+
+class _GroupLock:
+    """The lock of one server group.
+
+    users: number of threads that hold the lock or wait for it.
+    """
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.users = 0
+
+
+class GroupLocks:
+    """Locks by server group uuid; a lock exists only while a thread uses it. Thread-safe.
+
+    Without them, concurrent scheduling requests would choose the same host, and all but one would be rejected and
+    retried. Between processes, `cells.group_hosts` rejects the later host choice instead.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._groups: dict[str, _GroupLock] = {}
+
+    @contextmanager
+    def hold(self, group: str) -> Iterator[None]:
+        """Hold the group's lock for the block."""
+        with self._lock:
+            entry = self._groups.setdefault(group, _GroupLock())
+            entry.users += 1
+        try:
+            with entry.lock:
+                yield
+        finally:
+            with self._lock:
+                entry.users -= 1
+                if not entry.users:
+                    del self._groups[group]
 
 
 class Scheduler:

@@ -8,6 +8,7 @@ READ COMMITTED. Build statements once, at import, with bind parameters: building
 from __future__ import annotations
 
 import logging
+import sqlite3
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -19,8 +20,8 @@ from sqlalchemy import event
 from sqlalchemy.engine import URL
 from sqlalchemy.pool import QueuePool
 
-from kilonova.core import json, regex
-from kilonova.sql import deadlocks, open_transaction, wal
+from kilonova.core import clock, json, regex
+from kilonova.sql import deadlocks, open_transaction
 from kilonova.sql.connection import POSITIONAL, ChangeListener, Connection, Observer
 from kilonova.sql.local_store import LOCK_TIMEOUT
 from kilonova.sql.spare_connections import SpareConnections
@@ -33,6 +34,8 @@ LOG = logging.getLogger(__name__)
 JSON_CODEC: Final[dict[str, Any]] = {"json_serializer": json.dump_str, "json_deserializer": json.loads}
 
 _MAX_SQLITE_SPARE: Final = 4  # connections
+WAL_TIMEOUT: Final = 30.0
+_WAL_PAUSE: Final = 0.01
 
 
 class _Writing(threading.local):
@@ -249,7 +252,7 @@ def _use_utc(connection: Any, _record: object) -> None:
 def _prepare_sqlite(connection: Any, _record: object) -> None:
     for pragma in (f"busy_timeout={int(LOCK_TIMEOUT * 1000)}", "foreign_keys=ON"):
         connection.execute(f"PRAGMA {pragma}")
-    wal.enable(connection)
+    enable_wal(connection)
     connection.create_function("regexp", 2, regex.sql_regexp, deterministic=True)
 
 
@@ -259,3 +262,20 @@ def _build_pragma_listener(*pragmas: str) -> Callable[[Any, object], None]:
             connection.execute(f"PRAGMA {pragma}")
 
     return execute
+
+
+def enable_wal(connection: sqlite3.Connection) -> None:
+    """Switch an SQLite file to write-ahead logging (WAL), retrying while the file is locked.
+
+    If another connection is writing, SQLite ignores its own busy timeout, because the switch begins with a read lock.
+    Raises sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
+    """
+    deadline = clock.monotonic() + WAL_TIMEOUT
+    while True:
+        try:
+            connection.execute("PRAGMA journal_mode=WAL")
+            return
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode != sqlite3.SQLITE_BUSY or clock.monotonic() >= deadline:
+                raise
+        clock.sleep(_WAL_PAUSE)

@@ -2,20 +2,54 @@
 
 from __future__ import annotations
 
-from typing import Any
+import logging
+from typing import Any, Final, Protocol
 
 from kilonova.cells.host_discovery import HostDiscovery
+from kilonova.clients.auth import CredentialsUnusable, is_credentials_rejected
+from kilonova.clients.rest import Doc, RemoteForbidden, RemoteUnavailable
 from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
 from kilonova.conf import database_urls
 from kilonova.core import liveness
+from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import takeover
 from kilonova.db.schema_sync import require_cell
 from kilonova.scheduler import metrics
 from kilonova.wiring.monitoring import Monitor, create_meters
-from kilonova.wiring.placement_preflight import check_placement
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.region_connections import open_region
 from kilonova.wiring.scheduler_assembly import create_scheduler
+
+LOG = logging.getLogger(__name__)
+
+_UNKNOWN_PROVIDER: Final = "00000000-0000-0000-0000-000000000000"
+
+
+class Placement(Protocol):
+    """The part of the Placement client that the start-up check uses."""
+
+    def list_providers(self, *, uuid: str) -> list[Doc]: ...
+
+
+def check_placement(placement: Placement) -> None:
+    """Check that Placement accepts the scheduler's credentials. Raises CredentialsUnusable if not.
+
+    An unreachable Placement is only logged as a warning, because it may start later.
+    """
+    try:
+        placement.list_providers(uuid=_UNKNOWN_PROVIDER)
+    except RemoteForbidden as error:
+        raise CredentialsUnusable(reason=error.text.rstrip(".")) from error
+    except RemoteUnavailable as error:
+        if is_credentials_rejected(error):
+            raise CredentialsUnusable(reason=error.text.rstrip(".")) from error
+        _warn(error)
+    except KilonovaError as error:
+        _warn(error)
+
+
+def _warn(error: KilonovaError) -> None:
+    LOG.warning("No server gets a host until Placement can be asked. %s", error.text)
 
 
 def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:

@@ -6,6 +6,8 @@ This happens before the 202 response. The workflow `boot` does the rest.
 from __future__ import annotations
 
 import base64
+import re
+import unicodedata
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -22,7 +24,6 @@ from kilonova.compute.notifications import resources
 from kilonova.compute.servers import flavor_image_validation, requested_destination, unique_names
 from kilonova.compute.servers.group_membership import join, resolve_group_hint
 from kilonova.compute.servers.key_access import choose_certificates, has_tpm, is_signed
-from kilonova.compute.servers.names import derive_hostname, format_numbered_name
 from kilonova.compute.servers.network import boot_networks
 from kilonova.compute.servers.storage import block_device_volumes, boot_devices, boot_volumes
 from kilonova.compute.servers.storage.boot_devices import BootDevices
@@ -38,6 +39,9 @@ from kilonova.db.queries.workflows import journal
 from kilonova.db.queries.workflows.new_workflow import ActionRecord, NewWorkflow
 
 _MAX_SERVERS_PER_REQUEST = 1000
+_SEPARATOR = re.compile(r"[ _.]")
+_NOT_ALLOWED = re.compile(r"[^a-z0-9-]")
+_MAX_LABEL_LENGTH = 63
 
 
 class CountsInvalid(Invalid):
@@ -395,3 +399,19 @@ def _build_numbered_server(server: Server, index: int, count: int, hostname: str
 
 def _copy_devices(devices: list[BlockDevice]) -> list[BlockDevice]:
     return [msgspec.structs.replace(device, uuid=ids.new_uuid()) for device in devices]
+
+
+def format_numbered_name(name: str, index: int) -> str:
+    """Return the display name of a server in a multi-create request, such as `web-2`."""
+    return f"{name}-{index + 1}"
+
+
+def derive_hostname(name: str, uuid: str) -> str:
+    """Derive a host name from a display name by Nova's rule: `Web_1.example.com` gives `web-1-example-com`.
+
+    The result is a single label without dots. Accents are stripped and other characters dropped. If nothing remains,
+    the result is `Server-<uuid>`.
+    """
+    plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
+    label = _NOT_ALLOWED.sub("", _SEPARATOR.sub("-", plain))
+    return label[:_MAX_LABEL_LENGTH].strip("-") or f"Server-{uuid}"

@@ -7,7 +7,7 @@ after a restart of the agent or the conductor, after an outage, and after a run 
 listed before the servers are read, and a server's row is deleted after its guest. So no guest is mistaken for an
 orphan.
 
-A guest is removed if its server is deleted, or if it is a stale copy on another host (see `stray_guests`). The source
+A guest is removed if its server is deleted, or if it is a stale copy on another host. The source
 host of a resize keeps its guest until the confirmation. `[DEFAULT] running_deleted_instance_action` can power off or
 only log the guests of deleted servers instead.
 
@@ -15,12 +15,12 @@ A guest whose server is in no database is kept, because the databases may be old
 it removed if the agent created it.
 
 `guest_power` repairs servers whose guest is missing or in another power state. After a restart or a run with
-differences, `guest_choices` stores the hardware of guests.
+differences. The machine type and device models of guests are stored if their servers lack them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -36,17 +36,20 @@ from kilonova.bus.calls import (
 )
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.hosts import get_agent_uncached
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.migration_setup import ChangeCell
-from kilonova.conductor.reconcilers import guest_choices, guest_power, stray_guests
+from kilonova.compute.servers.shelve import SHELVED_IMAGE
+from kilonova.conductor.reconcilers import guest_power, leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S, find_idle_servers
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
-from kilonova.db.queries import reconciliation
+from kilonova.core.server import Server
+from kilonova.db.queries import reconciliation, servers
 from kilonova.db.queries.reconciliation import Agent, ServerStateRow
 
 _BATCH = 500  # hosts in one call
@@ -87,7 +90,7 @@ def _compare(api: ApiContext, cell: Cell, agent: Agent, *, choices: bool) -> Ite
         response = api.bus.call(list_guests, ListGuests(hosts, choices), to=agent.id)
         yield from _find_orphans(api, cell, agent, response)
         yield from guest_power.find_differences(api, cell, response, partial(_stop, api, agent))
-        yield from guest_choices.find_missing(cell, response)
+        yield from _find_missing_choices(cell, response)
 
 
 def _batch_hosts(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
@@ -139,7 +142,7 @@ def _may_have_migrated(api: ApiContext, cell: Cell, guest: Guest, server: Server
     with cell.database.read() as connection:
         if not reconciliation.was_live_migrated_to(connection, guest.server, guest.host):
             return False
-    return guest.power_state == states.RUNNING or not stray_guests.is_running_on(api, server.host, guest.server)
+    return guest.power_state == states.RUNNING or not is_running_on(api, server.host, guest.server)
 
 
 def _check_guest(
@@ -154,7 +157,7 @@ def _check_guest(
     if not server.deleted:
         if server.host == guest.host:
             return
-        if stray_guests.is_safe_to_remove(api, guest):
+        if is_safe_to_remove(api, guest):
             yield Finding(key, f"{subject} has no server there and is removed", remove, grace=0)
         else:
             subject += f" may have the newest data of its server, whose recorded host is {server.host or 'none'}"
@@ -196,3 +199,67 @@ def _remove(api: ApiContext, agent: Agent, guest: Guest) -> bool:
 def _stop(api: ApiContext, agent: Agent, guest: Guest) -> bool:
     api.bus.cast(stop_guests, StopGuests((guest,)), to=agent.id)
     return True
+
+
+def _find_missing_choices(cell: Cell, response: Guests) -> Iterator[Finding]:
+    """Yield a repair for each server that lacks one of its host's choices. Stored values are never replaced."""
+    guests = {(guest.server, guest.host): guest.choices for guest in response.guests if guest.choices}
+    for server in servers.get_many(cell.database, [uuid for uuid, _ in guests]) if guests else ():
+        choices = guests.get((server.uuid, server.host or ""), {})
+        if missing := {key: value for key, value in choices.items() if key not in server.system_metadata}:
+            text = f"Server {server.uuid} keeps the hardware that host {server.host} has given its guest"
+            yield Finding(
+                f"choices {server.uuid}", text, partial(_store_choices, cell, server, missing), 0, routine=True
+            )
+
+
+def _store_choices(cell: Cell, server: Server, choices: Mapping[str, str]) -> bool:
+    values = {"system_metadata": server.system_metadata | dict(choices)}
+    with cell.database.write() as connection:
+        return servers.update(connection, server.uuid, values, tasks=(None,), version=server.version)
+
+
+def is_safe_to_remove(api: ApiContext, guest: Guest) -> bool:
+    """Return whether a guest on the wrong host can be removed without an operator's approval.
+
+    The server must have its data elsewhere, or never have been launched. For a running guest, a migration or a workflow
+    must also refer to the host, because a restored database does not know about later moves.
+    """
+    server = next(filter(None, (servers.get(cell.database, guest.server) for cell in api.cells.list_all())), None)
+    if server is None:
+        return False
+    if server.launched_at is None:
+        return True
+    explained = (
+        guest.power_state != states.RUNNING
+        or leak_evidence.was_in_last_migration(api, guest.server, guest.host)
+        or leak_evidence.is_in_journal(api, guest.server, guest.host)
+    )
+    try:
+        return explained and _has_data_elsewhere(api, server)
+    except KilonovaError:
+        return False
+
+
+def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
+    """Return whether the server's own host has its guest, or the image service has the disk of an offloaded server."""
+    if server.vm_state == states.SHELVED_OFFLOADED:
+        image = server.system_metadata.get(SHELVED_IMAGE)
+        return not image or api.images.show(image)["status"] == "active"
+    return _get_power_state(api, server.host, server.uuid) != states.NOSTATE
+
+
+def is_running_on(api: ApiContext, host: str | None, server: str) -> bool:
+    """Return whether the agent of a host confirms that the server's guest runs there."""
+    try:
+        return _get_power_state(api, host, server) == states.RUNNING
+    except KilonovaError:
+        return False
+
+
+def _get_power_state(api: ApiContext, host: str | None, server: str) -> int:
+    """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
+    if host is None or (agent := get_agent_uncached(api, host)) is None or not agent.alive:
+        return states.NOSTATE
+    host_guests = api.bus.call(list_guests, ListGuests((host,)), to=agent.agent).guests
+    return next((guest.power_state for guest in host_guests if guest.server == server), states.NOSTATE)

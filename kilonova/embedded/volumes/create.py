@@ -19,11 +19,11 @@ from kilonova.embedded.volumes import quotas, volume_types
 from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.backend import CREATING, Backend, get_snapshot_filename, get_volume_filename, has_job
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus
-from kilonova.embedded.volumes.scheduler_hints import HINTS, select_pool
 from kilonova.embedded.volumes.snapshots import SNAPSHOT
 from kilonova.embedded.volumes.tables import snapshots, volumes
 from kilonova.embedded.volumes.tables import types as type_rows
-from kilonova.embedded.volumes.volumes import VOLUME, ZONE, list_zones
+from kilonova.embedded.volumes.volumes import HOST, POOLS, VOLUME, ZONE, list_zones
+from kilonova.http.fields import UUID, AnyOf, Arr, Field, Obj, Raw, nullable
 from kilonova.sql.connection import Connection
 
 _GIB = 1 << 30
@@ -36,6 +36,18 @@ _IMAGE_OWN = frozenset((
     "id", "name", "status", "visibility", "owner", "tags", "created_at", "updated_at", "self", "file", "schema",
     "protected", "os_hidden", "virtual_size", "os_hash_algo", "os_hash_value", "locations", "direct_url", "stores",
     *_IMAGE_KEYS))  # fmt: skip
+_VOLUMES = AnyOf(UUID, Arr(UUID, max=100, unique=True))
+HINTS = Field(
+    "OS-SCH-HNT:scheduler_hints",
+    Obj(
+        Field("same_host", _VOLUMES),
+        Field("different_host", _VOLUMES),
+        Field("local_to_instance", nullable(UUID)),  # always met: both pools are equally near to every host
+        Field("query", Raw({"type": ["string", "object"]})),  # for a filter that Cinder does not use by default
+        open=True,
+        null=True,
+    ),
+)
 
 
 def _create(req: Request) -> Row:
@@ -185,3 +197,19 @@ def extract_image_properties(metadata: Mapping[str, str]) -> dict[str, str]:
 
 _BODY = VOLUME.body("create").plus(HINTS)
 OPS: tuple[Op, ...] = (Op("POST", "/volumes", _create, policy="volume:create", body=_BODY, ok=202),)
+
+
+def select_pool(c: Connection, caller: Caller, hints: dict[str, Any]) -> str:
+    """Return the first pool that meets the hints `same_host` and `different_host`.
+
+    Raises VolumeNotFound for a volume that the caller cannot see, or InvalidInput if no pool meets the hints.
+    """
+    same, different = (_list_pools(c, caller, hints.get(name, [])) for name in ("same_host", "different_host"))
+    for pool in POOLS:
+        if (not same or pool in same) and pool not in different:
+            return pool
+    raise InvalidInput(f"None of the {len(POOLS)} pools meets the scheduler hints same_host and different_host.")
+
+
+def _list_pools(c: Connection, caller: Caller, keys: str | list[str]) -> set[str]:
+    return {fetch(c, caller, VOLUME, key)["host"] or HOST for key in ([keys] if isinstance(keys, str) else keys)}

@@ -2,19 +2,22 @@
 
 Placement gives no reasons. The compute node and aggregate records reveal missing CPUs, memory, disk and aggregate
 membership. They contain no traits, reserved amounts or devices, so a host whose record satisfies the query must have
-failed on one of those. `placement_probes` narrows that down.
+failed on one of those. Small queries to Placement narrow that down.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, urlencode
+
+import os_resource_classes
+import os_traits
 
 from kilonova.db.queries.host_states import HostRow
+from kilonova.scheduler.candidates import VERSION
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.decision_trace import FilterResult
-from kilonova.scheduler.explain import placement_probes
 from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.verdict import Verdict, fail
 
@@ -39,6 +42,9 @@ AMOUNTS: Final = {
 TRAITS: Final = "it reports enough room, but does not match: {}"
 EXHAUSTED: Final = "needs {} {}, which no host has free"
 CLAIMED: Final = "the room in its last report is claimed or reserved"
+_MAX_PROBES: Final = 8
+_STANDARD: Final = frozenset((*os_resource_classes.STANDARDS, *os_traits.get_traits()))
+_ANY_HOST: Final = "MEMORY_MB:1"
 
 
 def lacks_room(verdict: Verdict) -> bool:
@@ -82,7 +88,7 @@ class _Query:
 def explain_rejection(query: str, client: PlacementClient) -> str | None:
     """Return the resource class or trait in a rejected query that Placement does not know, or None."""
     parsed = _Query(query)
-    return placement_probes.find_unknown_name(client, sorted(parsed.largest), parsed.trait_names)
+    return find_unknown_name(client, sorted(parsed.largest), parsed.trait_names)
 
 
 def explain_shortage(query: str, snapshot: HostSnapshot, client: PlacementClient | None = None) -> FilterResult:
@@ -92,7 +98,7 @@ def explain_shortage(query: str, snapshot: HostSnapshot, client: PlacementClient
     """
     parsed = _Query(query)
     if client is not None:
-        parsed.exhausted = placement_probes.find_exhausted_class(client, parsed.largest)
+        parsed.exhausted = find_exhausted_class(client, parsed.largest)
     result = FilterResult(NAME, len(snapshot.hosts), 0)
     for row in snapshot.hosts.values():
         result.verdicts.append((row.host, _judge_host(row, parsed, snapshot)))
@@ -120,3 +126,28 @@ def _judge_host(row: HostRow, parsed: _Query, snapshot: HostSnapshot) -> Verdict
         return fail(EXHAUSTED, parsed.exhausted[1], parsed.exhausted[0])
     rest = "; ".join(filter(None, (parsed.traits and f"traits {parsed.traits}", parsed.unreported)))
     return fail(TRAITS, rest) if rest else fail(CLAIMED)
+
+
+def find_unknown_name(client: PlacementClient, classes: Iterable[str], traits: Iterable[str]) -> str | None:
+    """Return a resource class or trait for which Placement rejects a query, as in `the trait CUSTOM_A`, or None."""
+    probes = [(f"the resource class {name}", {"resources": f"{name}:1"}) for name in classes if name not in _STANDARD]
+    probes += [
+        (f"the trait {name}", {"resources": _ANY_HOST, "required": name}) for name in traits if name not in _STANDARD
+    ]
+    if not probes or _count(client, {"resources": _ANY_HOST}) is None:  # or it rejects every query
+        return None
+    return next((text for text, query in probes[:_MAX_PROBES] if _count(client, query) is None), None)
+
+
+def find_exhausted_class(client: PlacementClient, amounts: Mapping[str, int]) -> tuple[str, int] | None:
+    """Return a resource class and the amount of it that no provider has free, or None."""
+    for name, amount in sorted(amounts.items())[:_MAX_PROBES]:
+        if _count(client, {"resources": f"{name}:{amount}"}) == 0:
+            return name, amount
+    return None
+
+
+def _count(client: PlacementClient, query: dict[str, str]) -> int | None:
+    """Return 1 if the query has candidates, 0 if it has none, and None if Placement rejects it."""
+    response = client.get_allocation_candidates(urlencode(query | {"limit": "1"}), VERSION)
+    return None if response is None else len(response.allocation_requests)

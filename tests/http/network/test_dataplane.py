@@ -23,9 +23,9 @@ from kilonova.embedded.network.dataplane import (
     dhcp,
     loopback_forwarding,
     model,
-    port_status,
     security_group_rules,
 )
+from kilonova.embedded.network.dataplane.service import report_port_status
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import NetworkClient, RecordingNotifier
 
@@ -41,7 +41,7 @@ def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(
     earlier = desired_state.read(database)
     client.put("port", key, binding__host_id="two")
     for rows, status in ((earlier, "DOWN"), (desired_state.read(database), "ACTIVE")):
-        port_status.report(app.api, rows.ports, {key})
+        report_port_status(app.api, rows.ports, {key})
         assert client.get(f"/ports/{key}")["port"]["status"] == status
 
 

@@ -4,7 +4,7 @@ from datetime import datetime
 
 import pytest
 
-from kilonova.api.scheduler import workflow_waits
+from kilonova.api.scheduler import cloud_overview
 from kilonova.compute.cloud_status import WaitingWorkflow
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.state_machine import Checkpoint, Log
@@ -32,7 +32,7 @@ def retry_twice():
 def test_a_wait_has_its_cause_and_its_start(checkpoint, has_conductor, expected):
     log = state_machine.encode(checkpoint.log)
     row = WaitingWorkflow("w", "build", "s", checkpoint.state, 0, log, CHANGED, CHANGED, has_conductor)
-    found = workflow_waits.describe(row)
+    found = cloud_overview.describe_workflow(row)
     assert (found["waits_for"], found["since"].removeprefix("1970-01-01T00:00:")[:-1], found["error"]) == expected
 
 
@@ -40,16 +40,18 @@ def test_a_wait_has_its_cause_and_its_start(checkpoint, has_conductor, expected)
 def test_a_batch_that_polls_waits_for_no_service(name, expected):
     log = state_machine.encode(state_machine.park(STARTED, (), 2000).log)
     row = WaitingWorkflow("w", name, "s", "parked", 0, log, CHANGED, CHANGED, True)
-    assert workflow_waits.describe(row)["waits_for"] == expected
+    assert cloud_overview.describe_workflow(row)["waits_for"] == expected
 
 
 def test_a_workflow_of_a_newer_release_is_listed():
     row = WaitingWorkflow("w", "new", "s", "parked", 3, '{"format": 99}', CHANGED, CHANGED, True)
-    assert workflow_waits.describe(row)["waits_for"] == "unknown: a newer release runs it"
+    assert cloud_overview.describe_workflow(row)["waits_for"] == "unknown: a newer release runs it"
 
 
 def test_a_retried_failure_handler_is_named_and_keeps_the_cause_of_a_long_error():
     failure = Failure("ports", "remote", f"{'x' * 400}: connection refused", 503)
     log = state_machine.encode(state_machine.schedule_retry(Checkpoint(log=Log(end="undone")), failure, 1, 2).log)
-    found = workflow_waits.describe(WaitingWorkflow("w", "build", "s", "parked", -1, log, CHANGED, CHANGED, True))
+    found = cloud_overview.describe_workflow(
+        WaitingWorkflow("w", "build", "s", "parked", -1, log, CHANGED, CHANGED, True)
+    )
     assert (found["step"], found["error"].endswith("refused")) == ("cleanup", True)

@@ -16,7 +16,7 @@ from kilonova.core import json
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.server import BlockDevice, ServerExtra, ServerShare, normalize_vifs
-from kilonova.metadata import device_addresses, openstack
+from kilonova.metadata import openstack, server_data
 from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 from tests.unit.db.sample_rows import server
@@ -82,7 +82,7 @@ def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
         return Diagnostics(1, "libvirt", addresses=(address,))
 
     monkeypatch.setattr(agent_rpc, "call_agent", ask)
-    monkeypatch.setattr(device_addresses, "_TIMEOUT_S", 0.01 if host == "hangs" else None)
+    monkeypatch.setattr(server_data, "_TIMEOUT_S", 0.01 if host == "hangs" else None)
     reading = ServerMetadata(API, MetadataSettings(), GuestData(server("s"), "cell", ServerExtra(), (), None, b""))
     assert reading.device_addresses == ({"port": address} if host == "answers" else {})
     ended.set()

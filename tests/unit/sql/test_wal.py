@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from kilonova.sql import wal
+from kilonova.sql import engine
 from kilonova.sql.engine import Database
 
 
@@ -18,7 +18,7 @@ def writer(tmp_path):
 
 
 def test_the_first_connection_waits_for_the_writer(writer, tmp_path, monkeypatch):
-    monkeypatch.setattr(wal.clock, "sleep", lambda _seconds: writer.commit())
+    monkeypatch.setattr(engine.clock, "sleep", lambda _seconds: writer.commit())
     database = Database(f"sqlite:///{tmp_path}/new.db")
     with database.read():
         assert (tmp_path / "new.db").read_bytes()[18] == 2  # the header's mark of WAL mode
@@ -26,6 +26,6 @@ def test_the_first_connection_waits_for_the_writer(writer, tmp_path, monkeypatch
 
 
 def test_a_writer_that_never_ends_is_an_error(writer, tmp_path, monkeypatch):
-    monkeypatch.setattr(wal, "TIMEOUT", 0)
+    monkeypatch.setattr(engine, "WAL_TIMEOUT", 0)
     with closing(sqlite3.connect(tmp_path / "new.db")) as other, pytest.raises(sqlite3.OperationalError, match="lock"):
-        wal.enable(other)
+        engine.enable_wal(other)

@@ -11,7 +11,7 @@ from keystoneauth1 import exceptions
 from kilonova.clients.auth import CredentialsUnusable
 from kilonova.clients.rest import EndpointNotFound, RemoteForbidden, RemoteUnavailable
 from kilonova.core.errors import KilonovaError
-from kilonova.wiring.placement_preflight import check_placement
+from kilonova.wiring.scheduler import check_placement
 
 
 class Placement:

@@ -9,16 +9,19 @@ import logging
 import selectors
 import socket
 import threading
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
+from kilonova.embedded.database_access import Row
+from kilonova.embedded.network import tables
 from kilonova.embedded.network.api_conventions import NetworkContext
-from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback_forwarding, port_status
+from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback_forwarding
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.reconciler import Reconciler, ReconcileResult
+from kilonova.embedded.network.ports import belongs_to_server, build_event
 from kilonova.rootless.client import RootlessNamespace
 
 LOG = logging.getLogger(__name__)
@@ -98,7 +101,7 @@ class DataPlane:
             if (prefix := self._tap_prefixes.get(port["binding_host_id"]))
             if any(tap.startswith(prefix) for tap in result.taps.get(port["id"], ()))
         }
-        port_status.report(self._api, known, plugged)
+        report_port_status(self._api, known, plugged)
         return result
 
     def _run(self) -> None:
@@ -135,3 +138,20 @@ class DataPlane:
                     with suppress(BlockingIOError):
                         while events.recv(1, socket.MSG_DONTWAIT):
                             self._api.changed.set()
+
+
+def report_port_status(api: NetworkContext, ports: Iterable[Row], plugged: Collection[str]) -> None:
+    """Set the status of servers' ports from the state of their tap devices, and notify compute.
+
+    plugged: ids of the ports with a working tap device, which become ACTIVE; the rest of `ports` become DOWN. A port
+    that has changed since its row was read is left for the next reconciliation pass.
+    """
+    for port in filter(belongs_to_server, ports):
+        status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in plugged else ("DOWN", "network-vif-unplugged")
+        if port["status"] == status:
+            continue
+        unchanged = {"id": port["id"], "revision_number": port["revision_number"]}
+        with api.database.write() as c:
+            changed = tables.ports.update(c, unchanged, {"status": status, "updated_at": clock.utcnow()})
+        if changed:
+            api.emit([build_event(name, port)])

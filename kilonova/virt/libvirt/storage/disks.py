@@ -5,9 +5,10 @@ The content of an existing disk is preserved. Kernel and ramdisk are files; the 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import io
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
@@ -17,7 +18,7 @@ from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.storage import config_drive, disk_backends, image_cache
+from kilonova.virt.libvirt.storage import disk_backends, image_cache
 from kilonova.virt.libvirt.storage.ceph import ownership, versions
 from kilonova.virt.libvirt.storage.disk_backend import DiskBackend
 from kilonova.virt.libvirt.storage.guest_files import RESCUE_FILES, ROOT_DISK, GuestDirectory
@@ -38,6 +39,8 @@ _FORMATTERS: Final = {
     _SWAP: ("mkswap", "-L"),
 }
 """The command that formats a blank disk. The label and the file follow."""
+_ISO_LABEL: Final = "config-2"
+_ISO_ROOT: Final = PurePosixPath("/")
 
 
 def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> list[Drive]:
@@ -69,7 +72,7 @@ def write_config_drive(host: Hypervisor, spec: GuestSpec, suffix: str = "") -> N
     directory, name = host.get_directory(spec.uuid), _CONFIG + suffix
     if spec.config_drive and not (backend := disk_backends.open_backend(host, directory)).exists(name):
         with files.temporary_path(directory.path / name, ".iso") as iso:
-            config_drive.write(iso, host.sources.config_drive(spec))
+            _write_iso(iso, host.sources.config_drive(spec))
             backend.create_from_file(name, iso)
 
 
@@ -203,3 +206,23 @@ def _format(backend: DiskBackend, path: Path, size: int, file_system: str, label
         files.grow(raw, size)
         subprocesses.run(*_FORMATTERS[file_system], label, raw)
         backend.create_from_file(path.name, raw)
+
+
+def _write_iso(path: Path, contents: Mapping[str, bytes]) -> None:
+    """Write a config drive ISO to `path`. contents: the data of each file, by its path on the drive."""
+    import pycdlib  # takes time and memory, and most guests have no config drive
+
+    by_name = {_ISO_ROOT / name: content for name, content in contents.items()}
+    directories = {parent for name in by_name for parent in name.parents} - {_ISO_ROOT}
+    iso = pycdlib.PyCdlib()
+    iso.new(vol_ident=_ISO_LABEL, joliet=3, rock_ridge="1.09")
+    short = {_ISO_ROOT: ""}  # ISO 9660's own names have eight characters; guests do not read them
+    for number, name in enumerate(sorted({*directories, *by_name})):
+        short[name] = f"{short[name.parent]}/{number}"
+        if name in directories:
+            iso.add_directory(short[name], rr_name=name.name, joliet_path=str(name))
+        else:
+            content = by_name[name]
+            iso.add_fp(io.BytesIO(content), len(content), f"{short[name]}.;1", rr_name=name.name, joliet_path=str(name))
+    iso._write_iso(str(path))
+    iso.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.compute.servers.names import derive_hostname
+from kilonova.compute.servers.create import derive_hostname
 
 NOTHING_LEFT = "Server-1234"
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kilonova.core import ids
-from kilonova.placement.store import recent_changes
-from kilonova.placement.store.recent_changes import RecentChanges
+from kilonova.placement.store import snapshot_cache
+from kilonova.placement.store.snapshot_cache import RecentChanges
 from tests.unit.placement.store.conftest import Store
 
 
@@ -27,11 +27,11 @@ def test_positions_before_the_record_or_after_its_end_are_unknown() -> None:
 
 def test_old_steps_are_forgotten_and_too_many_trees_are_not_listed() -> None:
     recent = RecentChanges(0)
-    for position in range(1, recent_changes.MAX_STEPS + 3):
+    for position in range(1, snapshot_cache.MAX_STEPS + 3):
         recent = recent.with_step(position, {f"tree-{position}"})
     assert recent.find_changed_after(1) is None
-    assert recent.find_changed_after(recent_changes.MAX_STEPS) == frozenset(
-        {f"tree-{recent_changes.MAX_STEPS + n}" for n in (1, 2)}
+    assert recent.find_changed_after(snapshot_cache.MAX_STEPS) == frozenset(
+        {f"tree-{snapshot_cache.MAX_STEPS + n}" for n in (1, 2)}
     )
     assert recent.find_changed_after(2) is None
 
