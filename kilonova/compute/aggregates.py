@@ -24,6 +24,7 @@ from kilonova.db.queries.aggregates import ZONE
 from kilonova.db.queries.aggregates import Aggregate as Aggregate  # for handlers of the API too
 from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
+from kilonova.sql.upsert import is_duplicate
 
 LOG = logging.getLogger(__name__)
 
@@ -115,7 +116,7 @@ def _insert(api: ApiContext, new: Aggregate) -> int:
             if new.metadata:
                 aggregates.set_metadata(connection, aggregate_id, new.metadata)
     except Exception as error:
-        if not aggregates.is_duplicate(error):
+        if not is_duplicate(error):
             raise
         raise AggregateExists(name=new.name) from None
     return aggregate_id
@@ -157,7 +158,7 @@ def _update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Ma
                 aggregates.rename(connection, aggregate.id, name)
             aggregates.set_metadata(connection, aggregate.id, changes)
     except Exception as error:
-        if not aggregates.is_duplicate(error):
+        if not is_duplicate(error):
             raise
         raise AggregateExists(name=name) from None
     hosts.notify_scheduler(api, aggregate.hosts)
@@ -202,7 +203,7 @@ def _add_host(api: ApiContext, aggregate: Aggregate, host: str, provider: str | 
             aggregates.add_host(connection, aggregate.id, host)
             mirroring = None if provider is None else _journal_mirroring(connection, api, provider, host)
     except Exception as error:
-        if not aggregates.is_duplicate(error):
+        if not is_duplicate(error):
             raise
         raise HostInAggregate(aggregate=aggregate.name, host=host) from None
     hosts.notify_scheduler(api, [host])

@@ -15,6 +15,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries import flavors
 from kilonova.db.queries.flavors import FlavorFilter as FlavorFilter
 from kilonova.sql.connection import Connection
+from kilonova.sql.upsert import is_duplicate
 
 
 class FlavorNotFound(NotFound):
@@ -119,7 +120,7 @@ def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
         with api.cells.api.write() as connection:
             flavors.insert(connection, row)
     except Exception as error:
-        if not flavors.is_duplicate(error):
+        if not is_duplicate(error):
             raise
         existing = flavors.get(api.cells.api, row["flavorid"])
         what, value = ("ID", row["flavorid"]) if existing else ("name", row["name"])
@@ -189,7 +190,7 @@ def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: b
             _lock(connection, flavor)
             flavors.grant(connection, flavor.id, project)
     except Exception as error:
-        if not flavors.is_duplicate(error):
+        if not is_duplicate(error):
             raise
         raise AccessExists(flavor=flavor.flavorid, project=project) from None
     resources.send_flavor(api, "update", flavor)

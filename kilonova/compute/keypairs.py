@@ -16,6 +16,7 @@ from kilonova.core.errors import Conflict, Invalid, NotFound, OverQuota
 from kilonova.db.queries import keypairs
 from kilonova.db.queries import quotas as quota_rows
 from kilonova.sql.connection import Connection
+from kilonova.sql.upsert import is_duplicate
 
 
 class KeypairUnusable(Invalid):
@@ -112,7 +113,7 @@ def _create(
             _check_quota(api, connection, read_limits(connection), ctx, user_id)
             keypairs.insert(connection, row)
     except Exception as error:
-        if not keypairs.is_duplicate(error):
+        if not is_duplicate(error):
             raise
         raise KeypairExists(name=name) from None
     resources.send_keypair(api, f"{event}.end", row)

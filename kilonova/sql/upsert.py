@@ -1,4 +1,7 @@
-"""An upsert that increments counters. With two statements, concurrent first writers could deadlock."""
+"""Inserts of rows that may exist: an upsert that increments counters, and the check for a duplicate.
+
+With two statements instead of the upsert, concurrent first writers could deadlock.
+"""
 
 from __future__ import annotations
 
@@ -24,3 +27,8 @@ def build_increment(table: sa.Table, names: Sequence[str], dialect: str) -> sa.I
     changes = {name: table.c[name] + row.excluded[name] for name in names}
     added: sa.Insert = row.on_conflict_do_update(index_elements=list(table.primary_key.columns), set_=changes)
     return added
+
+
+def is_duplicate(error: Exception) -> bool:
+    """Return whether an error reports a duplicate value in a unique column."""
+    return isinstance(error, sa.exc.IntegrityError)

@@ -69,12 +69,8 @@ def _build_request(_api: ApiContext, run: SnapshotRun, ticket: CommandId) -> Vol
     return VolumeSnapshot(ticket, params.volume, params.take, params.merge, params.into)
 
 
-def _raise_agent_down(_run: AnyRun, _host: str) -> Outcome[SnapshotState]:
-    raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
-
-
 _COMMAND = agent_commands.while_agent_up(
-    command(guest_volume_snapshot, build=_build_request, host=_get_host, seconds=3600), _get_host, _raise_agent_down
+    command(guest_volume_snapshot, build=_build_request, host=_get_host, seconds=3600), _get_host, agent_commands.fail
 )
 
 

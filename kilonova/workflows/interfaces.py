@@ -106,10 +106,6 @@ def _get_host(run: InterfaceRun) -> str | None:
     return run.order.host
 
 
-def _raise_agent_down(_run: InterfaceRun, _host: str) -> Outcome[NoState]:
-    raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
-
-
 def _build_request(run: InterfaceRun, ticket: CommandId, *, attach: bool) -> DeviceChange:
     return DeviceChange(ticket, vif=msgspec.convert(run.params.vif, Vif), attach=attach)
 
@@ -127,7 +123,7 @@ _PLUG = agent_commands.while_agent_up(
         seconds=600,
     ),
     _get_host,
-    _raise_agent_down,
+    agent_commands.fail,
 )
 _UNPLUG = agent_commands.while_agent_up(
     command(
@@ -137,7 +133,7 @@ _UNPLUG = agent_commands.while_agent_up(
         seconds=600,
     ),
     _get_host,
-    _raise_agent_down,
+    agent_commands.fail,
 )
 
 

@@ -17,7 +17,6 @@ from kilonova.sql.engine import Database
 _A, _E = instance_actions.c, instance_actions_events.c
 
 _INSERT = sa.insert(instance_actions)
-_INSERT_EVENT = sa.insert(instance_actions_events)
 _LATEST_ID = (
     sa.select(_A.id)
     .where(

@@ -151,11 +151,6 @@ def insert(connection: Connection, uuid: str, name: str) -> int:
     return int(key[0])
 
 
-def is_duplicate(error: Exception) -> bool:
-    """Return whether an error reports a duplicate value in a unique column."""
-    return isinstance(error, sa.exc.IntegrityError)
-
-
 def rename(connection: Connection, aggregate_id: int, name: str) -> None:
     """Rename an aggregate. Raises IntegrityError if the name exists."""
     connection.execute(_RENAME, {"b_id": aggregate_id, "b_name": name, "b_now": clock.utcnow()})

@@ -15,7 +15,6 @@ from kilonova.sql.engine import Database
 _CELL: sa.BindParameter[str] = sa.bindparam("b_cell")
 _EVERY = sa.select(cell_mappings).order_by(cell_mappings.c.id)
 _ONE = sa.select(cell_mappings).where(cell_mappings.c.uuid == _CELL)
-_HOST = sa.select(host_mappings.c.cell_uuid).where(host_mappings.c.host == sa.bindparam("b_host"))
 _HOSTS = (
     sa.select(cell_mappings.c.name, cell_mappings.c.uuid, host_mappings.c.host)
     .select_from(host_mappings.join(cell_mappings, cell_mappings.c.uuid == host_mappings.c.cell_uuid))

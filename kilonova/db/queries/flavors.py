@@ -163,11 +163,6 @@ def insert(connection: Connection, values: Mapping[str, Any]) -> int:
     return int(key[0])
 
 
-def is_duplicate(error: Exception) -> bool:
-    """Return whether an error reports a duplicate value in a unique column."""
-    return isinstance(error, sa.exc.IntegrityError)
-
-
 def lock(connection: Connection, flavor_id: int) -> bool:
     """Lock a flavor until the transaction ends; False if it does not exist."""
     return connection.execute(_LOCK, {"b_id": flavor_id}).first() is not None

@@ -47,11 +47,6 @@ def insert(connection: Connection, values: Mapping[str, Any]) -> None:
     connection.execute(_INSERT, {"created_at": clock.utcnow(), **values})
 
 
-def is_duplicate(error: Exception) -> bool:
-    """Return whether an error reports a duplicate value in a unique column."""
-    return isinstance(error, sa.exc.IntegrityError)
-
-
 def delete(connection: Connection, user_id: str, name: str) -> bool:
     """Delete a key pair; False if there was none."""
     return connection.execute(_DELETE, {"b_user": user_id, "b_name": name}).rowcount == 1

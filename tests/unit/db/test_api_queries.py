@@ -27,6 +27,7 @@ from kilonova.db.queries.quota_usage import Usage
 from kilonova.db.queries.workflows import journal
 from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
+from kilonova.sql.upsert import is_duplicate
 from tests.unit.db.sample_rows import server
 
 
@@ -40,7 +41,7 @@ def test_an_aggregate_is_renamed_filled_emptied_and_removed(api: Database) -> No
         aggregates.rename(connection, west, "north")
     with pytest.raises(sa.exc.IntegrityError) as twice, api.write() as connection:
         aggregates.rename(connection, west, "east")
-    assert aggregates.is_duplicate(twice.value)
+    assert is_duplicate(twice.value)
     first, second = aggregates.list_all(api)
     assert (first.name, first.hosts, first.zone) == ("east", ("h1", "h2"), "east")
     assert dict(first.metadata) == {"availability_zone": "east", "more": "x"}
@@ -68,7 +69,7 @@ def test_a_private_flavor_is_seen_by_those_whom_it_is_granted_to(api: Database) 
         flavors.grant(connection, private, "p")
     with pytest.raises(sa.exc.IntegrityError) as twice, api.write() as connection:
         flavors.grant(connection, private, "p")
-    assert flavors.is_duplicate(twice.value)
+    assert is_duplicate(twice.value)
 
     def seen(public: bool | None, project: str | None = None) -> list[str]:
         return [row.name for row in flavors.list_page(api, FlavorFilter(public=public, project=project), 9, None)]
