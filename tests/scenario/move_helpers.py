@@ -70,3 +70,8 @@ def force_down(here: RunningCloud, host: str, down: bool = True) -> None:
 def boot_on(here: RunningCloud, host: str, **values: Any) -> str:
     """Create an ACTIVE server of the administrator on this host, and return its id."""
     return str(boot(here.admin.at("2.74"), host=host, **values)["id"])
+
+
+def get_status_and_host(here: RunningCloud, server: str) -> tuple[str, str]:
+    shown = here.admin.at("2.74").get(f"/servers/{server}")["server"]
+    return shown["status"], shown[HOST]

@@ -8,9 +8,7 @@ from dataclasses import replace
 
 from kilonova.embedded.identity.access_rules import _matches
 from tests.support.cloud import start_cloud
-from tests.support.resources import IMAGE, VOLUME, image
-
-IDENTITY = "/identity/v3"
+from tests.support.resources import IDENTITY, IMAGE, VOLUME, image
 
 
 def test_a_credential_makes_only_the_requests_of_its_rules(tmp_path):

@@ -50,8 +50,7 @@ def test_force_config_drive_applies_to_new_servers_for_good(
     assert has_config_drive(here, new) == (True, True)
     for action, status in (("shelve", "SHELVED_OFFLOADED"), ("unshelve", "ACTIVE")):
         for server in (old, new):
-            act(here.demo, server, action)
-            wait_for_status(here.demo, server, status)
+            act(here.demo, server, action, until=status)
     assert [has_config_drive(here, server) for server in (old, new)] == [(False, False), (True, True)]
     delete(here.demo, old, new)
 

@@ -49,8 +49,7 @@ def test_a_server_follows_its_guest_and_comes_back(
     assert shown["OS-EXT-STS:power_state"] == power
     recorded = [row["action"] for row in demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]]
     assert ("stop" in recorded) == (status == "SHUTOFF")
-    act(demo, server, back)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, back, until="ACTIVE")
 
 
 def test_a_guest_that_nobody_has_is_named(here: RunningCloud, capsys: pytest.CaptureFixture[str]) -> None:
@@ -61,8 +60,7 @@ def test_a_guest_that_nobody_has_is_named(here: RunningCloud, capsys: pytest.Cap
 
 def test_a_hard_reboot_gives_a_guest_the_interfaces_that_it_has_now(demo: ComputeClient) -> None:
     server = boot(demo)
-    act(demo, server["id"], "reboot", {"type": "HARD"})
-    wait_for_status(demo, server["id"], "ACTIVE")
+    act(demo, server["id"], "reboot", {"type": "HARD"}, until="ACTIVE")
     (address,) = [row for rows in server["addresses"].values() for row in rows]
 
     def log() -> str:

@@ -6,6 +6,7 @@ import pytest
 
 from tests.scenario import scheduler_commands
 from tests.scenario.lab_helpers import add_fault, clear_faults
+from tests.scenario.move_helpers import get_status_and_host
 from tests.scenario.scheduler_commands import SERVICE, wait_for_decision
 from tests.support.cloud import cloud_fixture
 from tests.support.resources import act, boot, create, wait_for_status
@@ -48,11 +49,6 @@ def hang(here, **parameters):
     wait_for_service(here, "up", "disabled", f"AUTO: {FAULT}")
 
 
-def show(here, server):
-    shown = here.admin.at("2.74").get(f"/servers/{server}")["server"]
-    return shown["status"], shown[HOST]
-
-
 def list_recoveries(here):
     return here.admin.get("/ha", service=SERVICE)["ha"]["recoveries"]
 
@@ -72,7 +68,7 @@ def test_a_hung_host_is_up_gets_no_servers_says_why_and_recovers(here, server, c
     code, text = command("status", "--findings-timeout=0")
     assert (code, f"problem: No new servers go to {ONE}: {FAULT}" in text) == (4, True)
     wait_until(lambda: 'kilonova_host_faults{cell="cell1",fault="unreachable"} 1.0' in read_metrics())
-    assert (show(here, server), list_recoveries(here)) == (("ACTIVE", ONE), [])
+    assert (get_status_and_host(here, server), list_recoveries(here)) == (("ACTIVE", ONE), [])
     clear_faults(here)
     wait_for_status(here.admin, server, "SHUTOFF")
     wait_for_service(here, "up", "enabled", None)
@@ -86,7 +82,7 @@ def test_a_hung_host_is_no_destination_of_a_move_or_a_recovery(here, command):
     assert command("ha", "plan", TWO)[0] == 1
     request = {"os-migrateLive": {"host": None, "block_migration": "auto"}}
     assert here.admin.at("2.33").status("POST", f"/servers/{server}/action", request) == 400
-    assert show(here, server) == ("ACTIVE", TWO)
+    assert get_status_and_host(here, server) == ("ACTIVE", TWO)
 
 
 def test_a_host_that_is_drained_during_a_hang_stays_disabled(here, command):
@@ -121,7 +117,7 @@ def test_an_operator_fences_only_a_hung_host_whatever_its_mode(here, server, com
     assert [(event["status"], bool(event["user_id"])) for event in events] == [
         ("suspected", True), ("fencing", False), ("evacuating", False), ("done", False),
     ]  # fmt: skip
-    assert (show(here, server), service(here)["forced_down"]) == (("ACTIVE", TWO), True)
+    assert (get_status_and_host(here, server), service(here)["forced_down"]) == (("ACTIVE", TWO), True)
     assert "no heartbeat since its last recovery" in command("ha", "fence", ONE)[1]
 
 
@@ -131,10 +127,10 @@ def test_a_hung_host_that_cannot_be_fenced_keeps_its_servers_until_it_is_off(her
     assert (code, '"status": "unfenced"' in text) == (1, True)
     assert "has a recovery that is unfenced" in command("ha", "fence", ONE)[1]
     assert "still sends heartbeats" in command("ha", "confirm-off", ONE)[1]
-    assert show(here, server) == ("ACTIVE", ONE)
+    assert get_status_and_host(here, server) == ("ACTIVE", ONE)
     add_fault(here, "agent-silent", host=ONE)
     assert command("ha", "confirm-off", ONE)[0] == 0
-    assert show(here, server) == ("ACTIVE", TWO)
+    assert get_status_and_host(here, server) == ("ACTIVE", TWO)
 
 
 def test_the_retry_of_a_cancelled_order_names_a_remedy_that_works(here, command):
@@ -153,7 +149,7 @@ def test_an_order_to_fence_ends_with_the_fault(here, server, command):
     command("ha", "fence", ONE)
     clear_faults(here)
     wait_until(lambda: list_recoveries(here)[0]["status"] == "returned")
-    assert (show(here, server), service(here)["forced_down"]) == (("ACTIVE", ONE), False)
+    assert (get_status_and_host(here, server), service(here)["forced_down"]) == (("ACTIVE", ONE), False)
 
 
 def test_an_evacuation_from_a_hung_host_waits_until_the_old_guest_is_off(here, server, command):
@@ -165,6 +161,6 @@ def test_an_evacuation_from_a_hung_host_waits_until_the_old_guest_is_off(here, s
     here.admin.at("2.74").ok("PUT", f"/os-services/{service(here)['id']}", {"forced_down": True})
     here.admin.at("2.74").ok("POST", f"/servers/{server}/action", {"evacuate": {}})
     wait_until(lambda: list_waits() == [("evacuate", "fence")], explain=list_waits)
-    assert show(here, server) == ("REBUILD", ONE)
+    assert get_status_and_host(here, server) == ("REBUILD", ONE)
     clear_faults(here)
-    wait_until(lambda: show(here, server) == ("ACTIVE", TWO))
+    wait_until(lambda: get_status_and_host(here, server) == ("ACTIVE", TWO))

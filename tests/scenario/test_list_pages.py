@@ -15,10 +15,8 @@ from tests.support.cloud import RunningCloud, cloud_fixture
 from tests.support.resources import boot, volume, wait_for_volume_status
 from tests.unit.db.sample_rows import server as stored_server
 
-here = cloud_fixture(
-    config="[DEFAULT]\nhost = h\nmy_ip = 127.0.0.9\nstate_path = s\nlog_file = l\n[simulated]\nhosts = 7\n"
-    + "[api]\nmax_limit = 2\n"
-)
+CONFIG = "[DEFAULT]\nhost = h\nmy_ip = 127.0.0.9\nstate_path = s\nlog_file = l\n[simulated]\nhosts = 7\n"
+here = cloud_fixture(config=CONFIG + "[api]\nmax_limit = 2\n")
 
 
 def test_the_options_that_the_command_overrides_are_reported(here: RunningCloud) -> None:

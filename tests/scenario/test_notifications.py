@@ -54,8 +54,7 @@ def test_notifications_are_sent_for_locks_snapshots_and_the_usage_before_a_rescu
         assert wait_for_latest_action(demo, server) == ("unlock", [("api_unlock", "Success")])
         image = act(demo, server, "createImage", {"name": "picture"})["image_id"]
         wait_for_status(demo, server, "ACTIVE")
-        act(demo, server, "rescue", status=200)
-        wait_for_status(demo, server, "RESCUE")
+        act(demo, server, "rescue", status=200, until="RESCUE")
     told = {row["event_type"]: row["payload"].get("nova_object.data") for row in sent(here)}
     assert (told["instance.lock"]["locked_reason"], told["instance.unlock"]["locked"]) == ("mine", False)
     assert told["instance.snapshot.end"]["snapshot_image_id"] == image

@@ -10,12 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.cloud import RunningCloud, cloud_fixture
-from tests.support.resources import VOLUME, boot, create, delete, flavor, image, volume
+from tests.support.resources import IDENTITY, VOLUME, boot, create, delete, flavor, image, volume
 
 pytestmark = pytest.mark.locking
 
 VERSION = "2.96"
-IDENTITY = "/identity/v3"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
 

@@ -146,8 +146,7 @@ def test_a_guest_that_must_freeze_and_cannot_gets_no_image(
     here: RunningCloud, required: str, status: int, left: list[str]
 ) -> None:
     server = on_volumes(here.demo, os_require_quiesce=required)
-    act(here.demo, server, "pause")
-    wait_for_status(here.demo, server, "PAUSED")
+    act(here.demo, server, "pause", until="PAUSED")
     act(here.admin, server, "os-resetState", {"state": "active"})
     assert here.demo.status("POST", f"/servers/{server['id']}/action", {"createImage": {"name": "p"}}) == status
     assert names(here.demo, server) == left

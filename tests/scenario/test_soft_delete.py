@@ -66,8 +66,7 @@ def test_a_deleted_server_does_not_count_against_the_quota_and_comes_back_only_i
     assert wait_for_status(demo, first, "SOFT_DELETED")
     act(demo, second, "forceDelete")
     server_gone(demo, second)
-    act(demo, first, "restore")
-    wait_for_status(demo, first, "ACTIVE")
+    act(demo, first, "restore", until="ACTIVE")
     assert demo.get("/limits")["limits"]["absolute"]["totalInstancesUsed"] == 1
     act(demo, first, "forceDelete")
     server_gone(demo, first)

@@ -143,8 +143,7 @@ def test_power_actions_lead_where_they_say_and_back(
     wait_for_status(demo, server, status)
     if back is not None:
         assert demo.status("POST", f"/servers/{server}/action", {action: value}) == 409
-        act(demo, server, back)
-        wait_for_status(demo, server, "ACTIVE")
+        act(demo, server, back, until="ACTIVE")
     recorded = {row["action"] for row in demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]}
     assert recorded == {"create", action.removeprefix("os-")} | ({back.removeprefix("os-")} if back else set())
 
@@ -159,8 +158,7 @@ def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: RunningCloud, 
     act(here.admin.at("2.96"), server, "os-stop")
     wait_for_status(demo, server, "SHUTOFF")
     act(demo, server, "unlock")
-    act(demo, server, "os-start")
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "os-start", until="ACTIVE")
 
 
 def test_labels_of_a_server(demo: ComputeClient) -> None:

@@ -7,4 +7,4 @@ def load_config(directory, text, overrides=None, **options):
     """Write a kilonova.conf into the directory, and load it without warnings."""
     path = directory / "kilonova.conf"
     path.write_text(text)
-    return load([path], overrides or {}, warn=False, **options)
+    return load([path], overrides, warn=False, **options)

@@ -21,6 +21,11 @@ def root_disk(image_id: str) -> dict[str, Any]:
     return {"uuid": image_id, "source_type": "image", "destination_type": "local", "boot_index": 0}
 
 
+def root_volume(image_id: str) -> dict[str, Any]:
+    """The entry of `block_device_mapping_v2` for a new root volume of 1 GB, which is deleted with its server."""
+    return root_disk(image_id) | {"destination_type": "volume", "volume_size": 1, "delete_on_termination": True}
+
+
 def network(client: ComputeClient, name: str = "private") -> str:
     """The id of a network."""
     return str(client.get(f"/networks?name={name}", service=NETWORK)["networks"][0]["id"])
@@ -83,10 +88,19 @@ def boot_bare(client: ComputeClient, **values: Any) -> dict[str, Any]:
 
 
 def act(
-    client: ComputeClient, server: Server, action: str, value: Any = None, status: int | None = 202, **more: Any
+    client: ComputeClient,
+    server: Server,
+    action: str,
+    value: Any = None,
+    status: int = 202,
+    until: str = "",
+    **more: Any,
 ) -> Any:
-    """Request a server action, assert the status of the response, and return its body."""
-    return client.ok("POST", f"{_get_path(server)}/action", {action: value}, status=status, **more)
+    """Request a server action, assert the response's status, and return its body. until: a server status to await."""
+    body = client.ok("POST", f"{_get_path(server)}/action", {action: value}, status=status, **more)
+    if until:
+        wait_for_status(client, server, until)
+    return body
 
 
 def delete(client: ComputeClient, *servers: str) -> None:

@@ -288,6 +288,13 @@ def run_scenario(
     return alive
 
 
+def delete_last_server(cloud: Cloud, uuid: str) -> None:
+    """Delete a server, and assert that nothing remains in the cloud."""
+    remove(cloud, uuid)
+    cloud.run()
+    assert assert_stable(cloud) == {}
+
+
 def delete_all_servers(cloud: Cloud) -> None:
     """Delete every server and assert that nothing remains."""
     cloud.faults = Faults()

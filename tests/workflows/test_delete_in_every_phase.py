@@ -16,6 +16,7 @@ from tests.workflows.scenarios import (
     boot,
     booted,
     delete_all_servers,
+    delete_last_server,
     from_volume,
     port,
     remove,
@@ -45,9 +46,7 @@ def test_some_of_a_batch_deleted_at_any_moment_do_not_disturb_the_others(cloud: 
 def test_two_deletes_in_one_moment_are_one(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     remove(cloud, uuid)
-    remove(cloud, uuid)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, uuid)
 
 
 def test_a_request_cancelled_between_schedule_and_hand_over_releases_its_allocations(cloud: Cloud) -> None:

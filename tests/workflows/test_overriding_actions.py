@@ -21,6 +21,7 @@ from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.scenarios import (
     attach,
     booted,
+    delete_last_server,
     detach,
     remove,
     request_action,
@@ -106,9 +107,7 @@ def test_an_action_after_a_reset_wins_over_the_one_before_it(cloud: Cloud) -> No
 def test_a_delete_wins_over_every_action(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     request_action(cloud, uuid, "reboot-hard")
-    remove(cloud, uuid)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, uuid)
 
 
 def test_work_that_was_interrupted_for_a_night_is_finished_in_the_morning(cloud: Cloud) -> None:

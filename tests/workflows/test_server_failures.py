@@ -21,6 +21,7 @@ from tests.workflows.scenarios import (
     boot,
     booted,
     delete_all_servers,
+    delete_last_server,
     from_volume,
     port,
     remove,
@@ -357,9 +358,7 @@ def test_what_could_not_be_undone_for_an_outage_goes_when_the_server_is_deleted(
     assert cloud.clock.seconds < 3600
     assert ports(cloud) if service == "network" else volumes(cloud)
     cloud.away = set()
-    remove(cloud, uuid)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, uuid)
     assert cloud.network.show_port(its_port)["device_id"] == ""
 
 
@@ -375,9 +374,7 @@ def test_a_delete_during_an_outage_ends_in_error_and_is_done_when_asked_again(cl
     assert get_live_servers(cloud)[uuid][1].vm_state == "error"
     assert fault(cloud, uuid)
     cloud.away = set()
-    remove(cloud, uuid)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, uuid)
 
 
 def test_allocations_that_an_outage_left_behind_are_released_later(cloud: Cloud) -> None:

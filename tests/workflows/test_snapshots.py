@@ -6,7 +6,7 @@ from kilonova.db.queries import servers
 from tests.workflows.cloud import Cloud
 from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.invariants import assert_stable, get_live_servers, snapshots
-from tests.workflows.scenarios import booted, remove
+from tests.workflows.scenarios import booted, delete_last_server
 from tests.workflows.transport_faults import TransportFault
 
 
@@ -28,9 +28,7 @@ def test_an_image_that_was_seen_active_outlives_its_server(cloud: Cloud) -> None
     while snapshots(cloud)[image]["status"] != "active":
         assert cloud.process.pool.run_one()
     assert get_live_servers(cloud)[server][1].task_state == "image_uploading"
-    remove(cloud, server)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, server)
     assert image in snapshots(cloud)
 
 

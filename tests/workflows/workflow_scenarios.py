@@ -21,6 +21,7 @@ from kilonova.core.context import service_context
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.volumes.volumes import POOLS
 from kilonova.workflows.engine.step import AnyWorkflow
+from tests.support.resources import root_volume
 from tests.workflows import live_migration_scenarios, move_requests, recovery_scenarios
 from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.fake_manila import share
@@ -131,14 +132,7 @@ def _create_accelerated(cloud: Cloud, _server: str) -> str:
 def server_on_a_volume(cloud: Cloud) -> str:
     """An ACTIVE server whose root disk is a volume."""
     image = cloud.images.list_images(visibility="public")[0]["id"]
-    disk = {
-        "source_type": "image",
-        "destination_type": "volume",
-        "uuid": image,
-        "volume_size": 1,
-        "boot_index": 0,
-        "delete_on_termination": True,
-    }
+    disk = root_volume(image)
     return booted(cloud, image_ref="", devices=[disk], networks=[{"port": port(cloud)}])[0]
 
 

@@ -7,7 +7,6 @@ from tests.contract.roles.examples import Examples, ResourceRecipe
 
 _PROVIDER = "/resource_providers/<provider>"
 _GENERATION = {"resource_provider_generation": 0}
-_CONSUMER = "<new uuid>"
 _CLAIM = {
     "allocations": {"<host>": {"resources": {"VCPU": 1}}}, "project_id": "<project>", "user_id": "<user>",
     "consumer_generation": None, "consumer_type": "INSTANCE",

@@ -9,8 +9,7 @@ import pytest
 
 from kilonova.core import ids
 from tests.support.compute_client import ComputeClient
-
-NET = "/networking/v2.0"
+from tests.support.resources import NETWORK
 
 
 @pytest.fixture
@@ -32,10 +31,10 @@ def test_networks_are_those_that_the_caller_may_see(
     old: ComputeClient, admin: ComputeClient, alt: ComputeClient
 ) -> None:
     own = {"network": {"name": "mine", "shared": False}}
-    mine = old.ok("POST", "/networks", own, service=NET)["network"]["id"]
+    mine = old.ok("POST", "/networks", own, service=NETWORK)["network"]["id"]
     try:
         listed = {row["id"]: row["label"] for row in old.get("/os-networks")["networks"]}
-        assert listed == {row["id"]: row["name"] for row in old.get("/networks", service=NET)["networks"]}
+        assert listed == {row["id"]: row["name"] for row in old.get("/networks", service=NETWORK)["networks"]}
         assert (listed[mine], sorted(listed.values())) == ("mine", ["mine", "private", "public"])
         assert mine not in [row["id"] for row in alt.get("/os-networks")["networks"]]
         assert mine in [row["id"] for row in admin.get("/os-networks")["networks"]]
@@ -46,7 +45,7 @@ def test_networks_are_those_that_the_caller_may_see(
         assert old.get(f"/os-tenant-networks/{mine}") == {"network": brief}
         assert brief in old.get("/os-tenant-networks")["networks"]
     finally:
-        old.ok("DELETE", f"/networks/{mine}", service=NET)
+        old.ok("DELETE", f"/networks/{mine}", service=NETWORK)
     for path in ("/os-networks", "/os-tenant-networks"):
         old.refused(404, "GET", f"{path}/{mine}")
 
@@ -65,11 +64,11 @@ def test_a_security_group_is_created_changed_and_deleted(
     assert group in old.get("/os-security-groups")["security_groups"]
     body = {"security_group": {"name": "renamed", "description": ""}}
     assert old.ok("PUT", path, body)["security_group"]["name"] == "renamed"
-    assert old.get(f"/security-groups/{group['id']}", service=NET)["security_group"]["name"] == "renamed"
+    assert old.get(f"/security-groups/{group['id']}", service=NETWORK)["security_group"]["name"] == "renamed"
     alt.refused(404, "GET", path)
     alt.refused(404, "DELETE", path)
     old.ok("DELETE", path, status=202)
-    assert old.status("GET", f"/security-groups/{group['id']}", service=NET) == 404
+    assert old.status("GET", f"/security-groups/{group['id']}", service=NETWORK) == 404
     for method, sent in (("GET", None), ("PUT", body), ("DELETE", None)):
         old.refused(404, method, path, sent)
         old.refused(400, method, "/os-security-groups/7", sent)
@@ -107,7 +106,7 @@ def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: Comput
         "ip_range": {"cidr": "192.0.2.7/24"},
         "group": {},
     }
-    stored = old.get(f"/security-group-rules/{made['id']}", service=NET)["security_group_rule"]
+    stored = old.get(f"/security-group-rules/{made['id']}", service=NETWORK)["security_group_rule"]
     assert (stored["direction"], stored["ethertype"], stored["port_range_max"]) == ("ingress", "IPv4", 81)
     refusal = old.refused(400, "POST", path, {"security_group_rule": parent | web})
     assert refusal.endswith(f"Security group rule already exists. Rule id is {made['id']}.")
@@ -159,7 +158,7 @@ def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: ComputeClient,
     assert old.get("/os-floating-ip-pools") == {"floating_ip_pools": [{"name": "public"}]}
     for body in (None, {"pool": None}, {"pool": "public"}):
         made = old.ok("POST", path, body)["floating_ip"]
-        stored = old.get(f"/floatingips/{made['id']}", service=NET)["floatingip"]
+        stored = old.get(f"/floatingips/{made['id']}", service=NETWORK)["floatingip"]
         assert made == {
             "id": stored["id"],
             "ip": stored["floating_ip_address"],
@@ -172,7 +171,7 @@ def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: ComputeClient,
         assert alt.get(path) == {"floating_ips": []}
         alt.refused(404, "DELETE", f"{path}/{made['id']}")
         old.ok("DELETE", f"{path}/{made['id']}", status=202)
-        assert old.status("GET", f"/floatingips/{made['id']}", service=NET) == 404
+        assert old.status("GET", f"/floatingips/{made['id']}", service=NETWORK) == 404
         for method in ("GET", "DELETE"):
             old.refused(404, method, f"{path}/{made['id']}")
     assert "These exist: public" in old.refused(404, "POST", path, {"pool": "private"})
@@ -180,10 +179,10 @@ def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: ComputeClient,
 
 def test_the_quotas_of_the_network_service_hold(old: ComputeClient, admin: ComputeClient) -> None:
     quotas, limits = f"/quotas/{old.project}", {"quota": {"security_group": 0, "floatingip": 0}}
-    admin.ok("PUT", quotas, limits, service=NET)
+    admin.ok("PUT", quotas, limits, service=NETWORK)
     try:
         body = {"security_group": {"name": "more", "description": ""}}
         for path, sent in {"/os-security-groups": body, "/os-floating-ips": {}}.items():
             assert "quota" in old.refused(403, "POST", path, sent)
     finally:
-        admin.ok("DELETE", quotas, service=NET)
+        admin.ok("DELETE", quotas, service=NETWORK)

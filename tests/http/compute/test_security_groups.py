@@ -10,15 +10,13 @@ import pytest
 from kilonova.core import ids
 from tests.support.api_client import Response
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
-
-NET = "/networking/v2.0"
+from tests.support.resources import NETWORK, boot_bare, delete
 
 
 @pytest.fixture(scope="module")
 def connected(demo: ComputeClient) -> Iterator[str]:
     """A server with a port on the private network."""
-    network = demo.get("/networks?name=private", service=NET)["networks"][0]["id"]
+    network = demo.get("/networks?name=private", service=NETWORK)["networks"][0]["id"]
     server = boot_bare(demo, networks=[{"uuid": network}])["id"]
     yield server
     delete(demo, server)
@@ -27,14 +25,14 @@ def connected(demo: ComputeClient) -> Iterator[str]:
 @pytest.fixture
 def web(demo: ComputeClient) -> Iterator[dict[str, Any]]:
     """A security group that lets HTTP in, from everywhere and from its own members."""
-    group: dict[str, Any] = demo.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NET)
+    group: dict[str, Any] = demo.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NETWORK)
     group = group["security_group"]
     rule = {"security_group_id": group["id"], "direction": "ingress", "protocol": "tcp"}
     port = {"port_range_min": 80, "port_range_max": 80}
     for more in (port, {"remote_group_id": group["id"]}):
-        demo.ok("POST", "/security-group-rules", {"security_group_rule": rule | more}, service=NET)
+        demo.ok("POST", "/security-group-rules", {"security_group_rule": rule | more}, service=NETWORK)
     yield group
-    demo.ok("DELETE", f"/security-groups/{group['id']}", service=NET)
+    demo.ok("DELETE", f"/security-groups/{group['id']}", service=NETWORK)
 
 
 def act(client: ComputeClient, server: str, name: str, group: str) -> Response:
@@ -83,9 +81,9 @@ def test_what_cannot_be_added_is_refused(
         assert f"Security group {name} not found" in demo.refused(
             404, "POST", path, {"addSecurityGroup": {"name": name}}
         )
-    twin = demo.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NET)["security_group"]
+    twin = demo.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NETWORK)["security_group"]
     assert "Multiple security groups" in demo.refused(409, "POST", path, {"addSecurityGroup": {"name": "web"}})
-    demo.ok("DELETE", f"/security-groups/{twin['id']}", service=NET)
+    demo.ok("DELETE", f"/security-groups/{twin['id']}", service=NETWORK)
     demo.refused(400, "POST", path, {"addSecurityGroup": {"name": ""}})
     assert "has no port" in demo.refused(
         404, "POST", f"/servers/{server['id']}/action", {"addSecurityGroup": {"name": "web"}}

@@ -22,11 +22,8 @@ from tests.scenario.lab_clouds import lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import LAB, command
 from tests.support.cloud import RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import IMAGE, create_user
+from tests.support.resources import IDENTITY, IMAGE, create_user
 from tests.support.waiting import wait_until
-
-IDENTITY = "/identity/v3"
-
 
 cloud = cloud_fixture(listen=True)
 

@@ -16,10 +16,9 @@ from kilonova.lab.calls import recorder
 from tests.scenario.lab_helpers import LAB, add_fault, command
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import NETWORK, act, boot, delete, image, wait_for_status
+from tests.support.resources import IDENTITY, NETWORK, act, boot, delete, image
 
 SECRET = "c2VjcmV0IQ=="
-IDENTITY = "/identity/v3"
 Output = pytest.CaptureFixture[str]
 
 
@@ -35,8 +34,7 @@ def work(cloud: RunningCloud, file: Path, build_seconds: float) -> None:
     fault = add_fault(cloud, "api-error", operation="GET /flavors", status=429)
     demo.refused(429, "GET", "/flavors")
     admin.ok("DELETE", f"/faults/{fault}", service=LAB)
-    act(demo, server["id"], "os-stop")
-    wait_for_status(demo, server["id"], "SHUTOFF")
+    act(demo, server["id"], "os-stop", until="SHUTOFF")
     user = admin.ok("POST", "/users", {"user": {"name": "eve", "password": SECRET}}, service=IDENTITY)["user"]["id"]
     role = admin.get("/roles?name=member", service=IDENTITY)["roles"][0]["id"]
     admin.ok("PUT", f"/projects/{demo.project}/users/{user}/roles/{role}", service=IDENTITY)

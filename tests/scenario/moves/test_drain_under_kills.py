@@ -11,7 +11,7 @@ import pytest
 
 from tests.chaos.all_in_one import one_process
 from tests.deploy.users_and_invariants import DeploymentUsers, find_inconsistencies
-from tests.support.resources import act, create, wait_for_status
+from tests.support.resources import act, create
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
@@ -28,8 +28,7 @@ def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> No
         create(users.demo, min_count=60)
         wait_until(lambda: [row["status"] for row in users.servers()] == ["ACTIVE"] * 60, 120)
         for row in users.servers()[::5]:
-            act(users.demo, row["id"], "os-stop")
-            wait_for_status(users.demo, row["id"], "SHUTOFF")
+            act(users.demo, row["id"], "os-stop", until="SHUTOFF")
         before = {row["id"]: row["status"] for row in users.servers()}
 
         def ended(path: str) -> Any:

@@ -9,7 +9,7 @@ from kilonova.compute.ha import recoveries
 from kilonova.lab.faults import fencing
 from tests.scenario import scheduler_commands, sent_notifications
 from tests.scenario.lab_helpers import add_fault, clear_faults
-from tests.scenario.move_helpers import boot_on
+from tests.scenario.move_helpers import boot_on, get_status_and_host
 from tests.scenario.scheduler_commands import SERVICE
 from tests.support.cloud import cloud_fixture
 from tests.support.resources import act, create, volume, wait_for_status
@@ -37,11 +37,6 @@ def wait_for_recovery(here, host, status):
         return next((each for each in recoveries if (each["host"], each["status"]) == (host, status)), None)
 
     return wait_until(find, explain=lambda: str(here.admin.get("/ha", service=SERVICE)))
-
-
-def show(here, server):
-    shown = here.admin.at("2.74").get(f"/servers/{server}")["server"]
-    return shown["status"], shown[HOST]
 
 
 @pytest.mark.also_with_threads
@@ -72,7 +67,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     left = {row["server"]: row["reason"] for row in recovery["servers"] if row["status"] == "stays"}
     assert left == {server: reason for server, reason in planned.items() if reason}
     assert ("disks are local" in left[local], "not protected" in left[unprotected], len(left)) == (True, True, 2)
-    moved = [show(here, server) for server in (urgent, on_volume, stopped, paused)]
+    moved = [get_status_and_host(here, server) for server in (urgent, on_volume, stopped, paused)]
     assert [status for status, host in moved if host != ONE] == ["ACTIVE", "ACTIVE", "SHUTOFF", "SHUTOFF"]
     assert here.admin.get("/os-migrations")["migrations"][-1]["instance_uuid"] == urgent
     assert command("ha", "status")[0] == 1
@@ -81,7 +76,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     here.admin.ok("POST", f"/servers/{local}/metadata", {"metadata": REBUILD})
     code, text = command("ha", "retry", ONE)
     assert (code, "Servers evacuated: 5. Not recovered: 0 protected, 1 unprotected." in text) == (0, True)
-    assert show(here, local)[0] == "ACTIVE"
+    assert get_status_and_host(here, local)[0] == "ACTIVE"
     wait_until(lambda: any(row["event_type"] == "host_recovery.incomplete" for row in sent_notifications.sent(here)))
     sent = [
         row for row in sent_notifications.sent(here) if row["event_type"].startswith(("host_recovery.", "ha_mode."))
@@ -102,7 +97,7 @@ def test_nothing_is_evacuated_until_an_operator_confirms_that_an_unfenced_host_i
     assert "has no recovery" in command("ha", "confirm-off", ONE)[1]
     add_fault(here, "host-unreachable", host=ONE, fencing="fails")
     assert "kilonova ha confirm-off" in wait_for_recovery(here, ONE, "unfenced")["reason"]
-    assert (show(here, server), here.admin.get("/os-migrations")["migrations"]) == (("ACTIVE", ONE), [])
+    assert (get_status_and_host(here, server), here.admin.get("/os-migrations")["migrations"]) == (("ACTIVE", ONE), [])
     late = {"recovery": {"order": "confirm-off", "uuid": "an earlier one"}}
     assert here.admin.status("PUT", f"/hosts/{ONE}/recovery", late, service=SERVICE) == 409
     assert command("ha", "confirm-off", ONE)[0] == 0
@@ -110,7 +105,7 @@ def test_nothing_is_evacuated_until_an_operator_confirms_that_an_unfenced_host_i
     events = wait_for_recovery(here, ONE, "done")["events"]
     assert [event["status"] for event in events if event["user_id"]] == ["evacuating"]
     assert len(events) == 5, "repeated attempts add no events"
-    assert show(here, server)[1] != ONE
+    assert get_status_and_host(here, server)[1] != ONE
     assert "known to be off already" in command("ha", "confirm-off", ONE)[1]
 
 
@@ -133,7 +128,7 @@ def test_a_host_is_not_fenced_if_it_responds_is_only_reported_or_during_a_pause(
     assert "All fencing is paused." in command("ha", "pause")[1]
     command("ha", "enable", TWO)
     assert "paused" in wait_for_recovery(here, TWO, "held")["reason"]
-    assert {host: show(here, server) for host, server in servers.items()} == {
+    assert {host: get_status_and_host(here, server) for host, server in servers.items()} == {
         ONE: ("ACTIVE", ONE),
         TWO: ("ACTIVE", TWO),
     }
@@ -177,7 +172,7 @@ def test_a_recovery_needs_an_operator_also_while_a_failed_device_is_tried_again(
     command("ha", "enable", ONE)
     add_fault(here, "host-unreachable", host=ONE)
     wait_for_recovery(here, ONE, "done")
-    assert (statuses, show(here, server)[1] != ONE) == (["fencing", "unfenced", "unfenced"], True)
+    assert (statuses, get_status_and_host(here, server)[1] != ONE) == (["fencing", "unfenced", "unfenced"], True)
 
 
 @pytest.mark.full
@@ -194,4 +189,4 @@ def test_a_response_to_the_check_counts_also_if_the_recovery_is_cancelled_meanwh
     wait_until(lambda: recoveries.get_latest(here.cloud.app.main.current.api, ONE).recovery.responds)
     assert "responded to the last check" in command("ha", "confirm-off", ONE)[1]
     assert wait_for_recovery(here, ONE, "cancelled")["events"][-1]["user_id"]
-    assert show(here, server) == ("ACTIVE", ONE)
+    assert get_status_and_host(here, server) == ("ACTIVE", ONE)

@@ -9,11 +9,10 @@ from typing import Any
 
 import pytest
 
-from tests.databases import CloudDatabases
 from tests.scenario import pinned_servers, scheduler_commands, sent_notifications
 from tests.scenario.move_helpers import boot_on
 from tests.scenario.scheduler_commands import Command
-from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import act, delete, wait_for_status
 from tests.support.waiting import wait_until
@@ -59,14 +58,9 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
     assert sent >= {f"instance.live_migration_{name}.{phase}" for name in names for phase in ("start", "end")}
 
 
-@pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(
-        tmp_path_factory.mktemp("live") / "state",
-        cloud_databases,
-        config=pinned_servers.CONFIG.replace('"20b5"', '"20b5", "live_migratable": "yes"'),
-    ) as made:
-        yield made
+cloud = cloud_fixture(
+    each_database=True, config=pinned_servers.CONFIG.replace('"20b5"', '"20b5", "live_migratable": "yes"')
+)
 
 
 @pytest.fixture

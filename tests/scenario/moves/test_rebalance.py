@@ -8,10 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.databases import CloudDatabases
 from tests.scenario import scheduler_commands, sent_notifications
 from tests.scenario.scheduler_commands import SERVICE, Command
-from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.cloud import RunningCloud, cloud_fixture
 from tests.support.compute_client import BASE
 from tests.support.resources import act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
@@ -21,12 +20,9 @@ ONE, HOST, HA = "sim-0001", "OS-EXT-SRV-ATTR:host", "kilonova:ha"
 command = scheduler_commands.command
 
 
-@pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
-    folder = tmp_path_factory.mktemp("rebalance") / "state"
-    config = f"{sent_notifications.CONFIG}[move_batches]\nmax_concurrent = 4\n"
-    with start_cloud(folder, cloud_databases, hosts=3, config=config) as made:
-        yield made
+cloud = cloud_fixture(
+    each_database=True, hosts=3, config=f"{sent_notifications.CONFIG}[move_batches]\nmax_concurrent = 4\n"
+)
 
 
 @pytest.fixture
@@ -40,8 +36,7 @@ def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Comman
     admin = here.admin.at("2.74")
     pinned = boot(admin, host=ONE, metadata={"kilonova:rebalance": "false"})["id"]
     _, stopped = (boot(admin, host=ONE)["id"] for _ in range(2))
-    act(admin, stopped, "os-stop")
-    wait_for_status(admin, stopped, "SHUTOFF")
+    act(admin, stopped, "os-stop", until="SHUTOFF")
 
     def count_servers() -> list[int]:
         return sorted(Counter(row[HOST] for row in admin.get("/servers/detail")["servers"]).values())

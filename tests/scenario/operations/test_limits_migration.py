@@ -3,9 +3,7 @@
 from kilonova.clients.rest import RestClient
 from kilonova.cmd import nova_manage
 from tests.support.cloud import SECRETS, cloud_fixture
-
-IDENTITY = "/identity/v3"
-
+from tests.support.resources import IDENTITY
 
 cloud = cloud_fixture(scope="function", listen=True)
 

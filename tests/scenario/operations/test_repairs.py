@@ -11,10 +11,8 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import BASE
-from tests.support.resources import VOLUME, attach_volume, boot, image, volume, wait_for_status
+from tests.support.resources import IDENTITY, VOLUME, attach_volume, boot, image, volume, wait_for_status
 from tests.support.waiting import wait_until
-
-IDENTITY = "/identity/v3"
 
 
 @pytest.fixture

@@ -19,7 +19,6 @@ from tests.support.resources import (
     boot,
     delete,
     volume,
-    wait_for_status,
     wait_for_volume_status,
 )
 
@@ -37,8 +36,7 @@ def create_resources(here: RunningCloud) -> dict[str, str]:
     disk = volume(demo, name="disk")
     attach_volume(demo, running, disk)
     off = boot(demo, name="off")["id"]
-    act(demo, off, "os-stop")
-    wait_for_status(demo, off, "SHUTOFF")
+    act(demo, off, "os-stop", until="SHUTOFF")
     return {"running": running, "off": off, "disk": disk}
 
 
@@ -119,8 +117,7 @@ def test_what_a_server_had_still_works(lives: dict[str, Any]) -> None:
     demo: ComputeClient = here.demo.at(VERSION)
     output = demo.ok("POST", f"/servers/{made['running']}/action", {"os-getConsoleOutput": {}})["output"]
     assert "running login:" in output
-    act(demo, made["off"], "os-start")
-    wait_for_status(demo, made["off"], "ACTIVE")
+    act(demo, made["off"], "os-start", until="ACTIVE")
     demo.ok("DELETE", f"/servers/{made['running']}/os-volume_attachments/{made['disk']}", status=202)
     wait_for_volume_status(demo, made["disk"], "available")
     delete(demo, made["running"], made["off"])

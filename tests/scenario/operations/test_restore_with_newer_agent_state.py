@@ -79,5 +79,4 @@ def test_a_reboot_ends_that_a_hard_reboot_has_overridden_after_the_backup(tmp_pa
     restore(state)
     with start_cloud(state, config=SLOW) as after:
         wait_until(lambda: after.demo.get(f"/servers/{server}")["server"]["OS-EXT-STS:task_state"] is None)
-        act(after.demo, server, "reboot", {"type": "HARD"})
-        wait_for_status(after.demo, server, "ACTIVE")
+        act(after.demo, server, "reboot", {"type": "HARD"}, until="ACTIVE")

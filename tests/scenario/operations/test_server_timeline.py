@@ -125,8 +125,7 @@ def test_the_timeline_has_phases_of_the_agent_and_outlives_server_and_journal(
     here: RunningCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = boot(here.demo)["id"]
-    act(here.demo, server, "createImage", {"name": "copy"})
-    wait_for_status(here.demo, server, "ACTIVE")
+    act(here.demo, server, "createImage", {"name": "copy"}, until="ACTIVE")
     delete(here.demo, server)
     assert names(actions(here.demo, server)[1], "phase") == ["image upload"]
     monkeypatch.setattr(journal_history, "list_latest", lambda *_: [])

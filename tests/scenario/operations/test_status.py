@@ -13,7 +13,7 @@ from kilonova.cmd.support import deployment_status, state_dir
 from kilonova.core import ids
 from kilonova.db.cell_schema import compute_nodes, services
 from tests.scenario.scheduler_commands import SERVICE, command
-from tests.support.cloud import start_cloud
+from tests.support.cloud import cloud_fixture
 from tests.support.compute_client import BASE
 from tests.support.resources import PLACEMENT, act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
@@ -25,11 +25,7 @@ LAB = "/lab"
 WORDS = ("status", "--os-cloud", "any")
 
 
-@pytest.fixture(scope="module")
-def here(cloud_databases, tmp_path_factory):
-    config = "[prometheus]\nrefresh_interval = 1\n"
-    with start_cloud(tmp_path_factory.mktemp("status") / "cloud", cloud_databases, hosts=3, config=config) as cloud:
-        yield cloud
+here = cloud_fixture(each_database=True, hosts=3, config="[prometheus]\nrefresh_interval = 1\n")
 
 
 def read_status(command, *words):

@@ -13,7 +13,7 @@ from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Done, Failure, Parked, Run, Step, Workflow
 from tests.support.clock import AdjustableClock
 from tests.workflows.harness import ConductorRunner, Faults, WorkflowSetup
-from tests.workflows.toy_cloud import CELL, SERVER, begin, make_toy_context, rows
+from tests.workflows.toy_cloud import CELL, SERVER, begin, make_toy_context, rows, untyped
 
 Seen = list[Any]
 
@@ -63,6 +63,10 @@ class EngineHarness:
         self.engine = self.driver.engine
         self.engine.recover()
         return self.driver
+
+    def open_steps(self, *steps: Step, **options: Any) -> ConductorRunner:
+        """Start the conductor with one workflow, `w`, that has these steps and options."""
+        return self.open(untyped("w", steps, **options))
 
     def begin(self, name: str = "w", id_: str = "w1", subject: str = SERVER) -> None:
         begin(self.api, ["host-1"], id_=id_, name=name, subject=subject)

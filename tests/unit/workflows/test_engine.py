@@ -23,7 +23,7 @@ from tests.workflows.toy_cloud import CELL, SERVER, begin, kept_events, untyped
 
 def test_a_workflow_costs_one_commit_a_step_and_one_to_begin(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", steps(seen, *"abcdefgh")))
+    lab.open_steps(*steps(seen, *"abcdefgh"))
     before = lab.faults.commits + 1  # begin's own
     lab.begin()
     assert seen == list("abcdefgh")
@@ -32,7 +32,7 @@ def test_a_workflow_costs_one_commit_a_step_and_one_to_begin(lab: EngineHarness)
 
 
 def test_finished_and_the_next_started_are_recorded_in_one_transaction(lab: EngineHarness) -> None:
-    lab.open(untyped("w", steps([], "a", "b")))
+    lab.open_steps(*steps([], "a", "b"))
     lab.begin()
     first = lab.recorder.seen[0][0]
     assert lab.recorder.seen == [
@@ -46,7 +46,7 @@ def test_finished_and_the_next_started_are_recorded_in_one_transaction(lab: Engi
 
 def test_a_failure_is_recorded_once_and_undos_are_not(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", steps(seen, "a", "b", b=Conflict("no"))))
+    lab.open_steps(*steps(seen, "a", "b", b=Conflict("no")))
     lab.begin()
     assert seen == ["a", "b", "-b", "-a"]
     assert [entry[1:] for entry in lab.recorder.seen] == [
@@ -74,19 +74,14 @@ def test_a_steps_sql_stands_and_falls_with_its_journal_row(lab: EngineHarness) -
         return run
 
     seen: Seen = []
-    lab.open(
-        untyped(
-            "w",
-            (
-                Step(
-                    "a",
-                    traced_function(seen, "a", Done(write=write("a"))),
-                    undo=traced_function(seen, "-a", Done(write=write("-a"))),
-                ),
-                Step("b", traced_function(seen, "b", Done(write=write("b", fail=True))), undo=NOTHING),
-            ),
-            on_failed=lambda api, run, failure: write(f"failed {failure.code}"),
-        )
+    lab.open_steps(
+        Step(
+            "a",
+            traced_function(seen, "a", Done(write=write("a"))),
+            undo=traced_function(seen, "-a", Done(write=write("-a"))),
+        ),
+        Step("b", traced_function(seen, "b", Done(write=write("b", fail=True))), undo=NOTHING),
+        on_failed=lambda api, run, failure: write(f"failed {failure.code}"),
     )
     lab.begin()
     with database.read() as connection:
@@ -106,7 +101,7 @@ def test_steps_see_params_outputs_notes_and_the_context_of_the_request(lab: Engi
         seen.append((run.id, run.subject, run.database, run.params, run.state, dict(run.notes), run.step))
         seen.append((run.ctx.user_id, current() is run.ctx, run.epoch, run.attempt))
 
-    lab.open(untyped("w", (Step("a", first, undo=NOTHING), Step("b", second, undo=NOTHING))))
+    lab.open_steps(Step("a", first, undo=NOTHING), Step("b", second, undo=NOTHING))
     lab.begin()
     assert seen == [("w1", SERVER, CELL, {"hosts": ["host-1"]}, {"x": 1}, {"k": [1]}, "b"), ("u", True, 1, 1)]
     assert current() is None
@@ -120,7 +115,7 @@ def test_the_hook_at_the_end_sees_the_last_outputs_and_its_failure_undoes_everyt
         raise Conflict("not ready")
 
     a = Step("a", lambda api, run: Done({"x": 1}), undo=traced_function(seen, "-a"))
-    lab.open(untyped("w", (a,), on_done=on_done))
+    lab.open_steps(a, on_done=on_done)
     lab.begin()
     assert seen == [{"x": 1}, "-a"]
     assert lab.states == {"w1": "undone"}
@@ -131,14 +126,11 @@ def test_the_hook_at_the_end_sees_the_last_outputs_and_its_failure_undoes_everyt
 
 def test_after_the_point_of_no_return_a_failure_goes_to_on_error(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(
-        untyped(
-            "w",
-            steps(seen, "a", "b", "c", b=ValueError("x")),
-            last_return="a",
-            on_error=lambda api, run, failure: seen.append(f"error {failure.step}"),
-            on_failed=lambda api, run, failure: seen.append("failed"),
-        )
+    lab.open_steps(
+        *steps(seen, "a", "b", "c", b=ValueError("x")),
+        last_return="a",
+        on_error=lambda api, run, failure: seen.append(f"error {failure.step}"),
+        on_failed=lambda api, run, failure: seen.append("failed"),
     )
     lab.begin()
     assert seen == ["a", "b", "error b"]
@@ -152,14 +144,9 @@ def test_alternates_run_again_with_the_attempt_raised_until_none_is_left(lab: En
         seen.append(run.attempt)
         raise ValueError("full")
 
-    lab.open(
-        untyped(
-            "w",
-            (
-                *steps(seen, "a"),
-                Alternates((Step("b", inner, undo=traced_function(seen, "-b")),), lambda api, run: run.attempt < 3),
-            ),
-        )
+    lab.open_steps(
+        *steps(seen, "a"),
+        Alternates((Step("b", inner, undo=traced_function(seen, "-b")),), lambda api, run: run.attempt < 3),
     )
     lab.begin()
     assert seen == ["a", 1, "-b", 2, "-b", 3, "-b", "-a"]
@@ -167,11 +154,8 @@ def test_alternates_run_again_with_the_attempt_raised_until_none_is_left(lab: En
 
 def test_an_unreachable_service_is_retried_with_backoff_as_often_as_the_step_allows(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(
-        untyped(
-            "w",
-            (Step("a", traced_function(seen, "a", Unavailable("away")), undo=traced_function(seen, "-a"), tries=3),),
-        )
+    lab.open_steps(
+        Step("a", traced_function(seen, "a", Unavailable("away")), undo=traced_function(seen, "-a"), tries=3)
     )
     lab.begin()
     assert seen == ["a"]
@@ -192,7 +176,7 @@ def test_waking_a_workflow_does_not_use_up_its_retries(lab: EngineHarness, faili
 
     functions = {"do": traced_function([], "a", Conflict("no")), "undo": NOTHING, failing: call_service}
     step = Step("a", functions["do"], undo=functions["undo"], tries=3)
-    lab.open(untyped("w", (step,), on_failed=functions.get("on_failed")))
+    lab.open_steps(step, on_failed=functions.get("on_failed"))
     lab.begin()
     for _ in range(3):
         lab.clock.seconds += 0.25
@@ -205,7 +189,7 @@ def test_waking_a_workflow_does_not_use_up_its_retries(lab: EngineHarness, faili
 def test_a_cancellation_does_not_wait_for_the_next_retry(lab: EngineHarness) -> None:
     seen: Seen = []
     step = Step("a", traced_function(seen, "a", Unavailable("away")), undo=traced_function(seen, "-a"), tries=3)
-    lab.open(untyped("w", (step,)))
+    lab.open_steps(step)
     lab.begin()
     lab.engine.cancel(CELL, SERVER, "w1")
     lab.pool.run()
@@ -214,17 +198,10 @@ def test_a_cancellation_does_not_wait_for_the_next_retry(lab: EngineHarness) -> 
 
 def test_an_undo_that_raises_is_repeated_and_then_given_up_and_the_others_still_run(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(
-        untyped(
-            "w",
-            (
-                Step("a", traced_function(seen, "a"), undo=traced_function(seen, "-a")),
-                Step(
-                    "b", traced_function(seen, "b"), undo=traced_function(seen, "-b", ValueError("stuck")), undo_tries=3
-                ),
-                Step("c", traced_function(seen, "c", Conflict("no")), undo=NOTHING),
-            ),
-        )
+    lab.open_steps(
+        Step("a", traced_function(seen, "a"), undo=traced_function(seen, "-a")),
+        Step("b", traced_function(seen, "b"), undo=traced_function(seen, "-b", ValueError("stuck")), undo_tries=3),
+        Step("c", traced_function(seen, "c", Conflict("no")), undo=NOTHING),
     )
     lab.begin()
     lab.driver.run()
@@ -240,7 +217,7 @@ def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: EngineHar
         if len(seen) < 4:
             raise Unavailable("cell is away")
 
-    lab.open(untyped("w", (Step("a", traced_function([], "a", Conflict("no")), undo=NOTHING),), on_failed=failed))
+    lab.open_steps(Step("a", traced_function([], "a", Conflict("no")), undo=NOTHING), on_failed=failed)
     lab.begin()
     assert lab.row().state == "parked"
     lab.driver.run()
@@ -251,7 +228,7 @@ def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: EngineHar
 def test_a_recorder_that_refuses_the_first_step_makes_the_workflow_fail(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.recorder.refuse = {"a"}
-    lab.open(untyped("w", steps(seen, "a"), on_failed=lambda api, run, failure: seen.append(failure.code)))
+    lab.open_steps(*steps(seen, "a"), on_failed=lambda api, run, failure: seen.append(failure.code))
     lab.begin()
     assert seen == ["-a", "conflict"]
     assert lab.states == {"w1": "undone"}
@@ -269,7 +246,7 @@ def test_a_transient_database_error_is_retried_and_does_not_fail_the_step(lab: E
         seen.append(run.epoch)
         return Done(write=write)
 
-    lab.open(untyped("w", (Step("a", do, undo=traced_function(seen, "-a")),)))
+    lab.open_steps(Step("a", do, undo=traced_function(seen, "-a")))
     lab.begin()
     lab.driver.run()
     assert seen == [1, 2, 3]  # so that the step can tell that it may have been called before
@@ -284,9 +261,7 @@ def test_a_persistent_database_error_fails_the_step(lab: EngineHarness) -> None:
     def write(_connection: Any) -> None:
         raise sa.exc.OperationalError("x", {}, cause)
 
-    lab.open(
-        untyped("w", (Step("a", traced_function(seen, "a", Done(write=write)), undo=traced_function(seen, "-a")),))
-    )
+    lab.open_steps(Step("a", traced_function(seen, "a", Done(write=write)), undo=traced_function(seen, "-a")))
     lab.begin()
     lab.driver.run()
     assert seen == ["a"] * 6 + ["-a"]
@@ -298,7 +273,7 @@ def test_a_persistent_database_error_fails_the_step(lab: EngineHarness) -> None:
 
 def test_cancelling_undoes_a_parked_workflow_at_once(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (*steps(seen, "a"), Step("b", waiting([], ("e", "")), undo=traced_function(seen, "-b")))))
+    lab.open_steps(*steps(seen, "a"), Step("b", waiting([], ("e", "")), undo=traced_function(seen, "-b")))
     lab.begin()
     lab.engine.cancel(CELL, SERVER, "w1")
     lab.pool.run()
@@ -318,7 +293,7 @@ def test_cancelling_goes_to_one_workflow_of_the_subject(lab: EngineHarness) -> N
 
 
 def test_cancelling_after_the_point_of_no_return_does_nothing(lab: EngineHarness) -> None:
-    lab.open(untyped("w", (*steps([], "a"), Step("b", waiting([], ("e", "")), undo=NOTHING)), last_return="a"))
+    lab.open_steps(*steps([], "a"), Step("b", waiting([], ("e", "")), undo=NOTHING), last_return="a")
     lab.begin()
     lab.engine.cancel(CELL, SERVER, "w1")
     lab.pool.run()
@@ -375,7 +350,7 @@ def test_giving_way_never_waits_for_a_younger_one_and_not_for_ever(lab: EngineHa
 
 def test_a_held_workflow_waits_for_its_release_and_can_be_discarded(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", steps(seen, "a")))
+    lab.open_steps(*steps(seen, "a"))
     database, tables = lab.api.database(CELL)
     new = [NewWorkflow(id_, "w", SERVER, {}, {}) for id_ in ("w1", "w2")]
     with database.write() as connection:
@@ -397,7 +372,7 @@ def test_a_held_workflow_waits_for_its_release_and_can_be_discarded(lab: EngineH
 
 def test_inserting_the_same_workflow_again_changes_nothing(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", steps(seen, "a")))
+    lab.open_steps(*steps(seen, "a"))
     for _ in range(2):
         lab.engine.submit(CELL, NewWorkflow("w1", "w", SERVER, {}, {}))
         lab.pool.run()
@@ -405,14 +380,14 @@ def test_inserting_the_same_workflow_again_changes_nothing(lab: EngineHarness) -
 
 
 def test_a_workflow_of_another_release_is_left_alone(lab: EngineHarness) -> None:
-    lab.open(untyped("w", steps([], "a")))
+    lab.open_steps(*steps([], "a"))
     lab.begin("from the future")
     assert (lab.states, lab.engine.live) == ({"w1": "running"}, 0)
     assert lab.engine.poll() == 0
 
 
 def test_waking_what_is_over_or_never_was_does_nothing(lab: EngineHarness) -> None:
-    lab.open(untyped("w", steps([], "a")))
+    lab.open_steps(*steps([], "a"))
     lab.begin()
     lab.engine.wake(CELL, "w1")
     lab.engine.wake(CELL, "no such")
@@ -449,7 +424,7 @@ def test_a_workflow_waits_for_one_of_each_other_project(lab: EngineHarness) -> N
     def do(_world: Any, run: Run) -> None:
         seen.append(run.id)
 
-    lab.open(untyped("w", (Step("a", do, undo=NOTHING),)))
+    lab.open_steps(Step("a", do, undo=NOTHING))
     with preserved():
         for project, id_ in (("busy", "b1"), ("busy", "b2"), ("busy", "b3"), ("other", "o1")):
             Context(project_id=project, overwrite=True)

@@ -6,7 +6,7 @@ import sqlalchemy as sa
 
 from kilonova.workflows.engine import state_machine
 from tests.unit.workflows.engine_harness import steps
-from tests.workflows.toy_cloud import CELL, begin, untyped
+from tests.workflows.toy_cloud import CELL, begin
 
 
 def begin_with_log(lab, log):
@@ -22,7 +22,7 @@ def run(lab):
 
 
 def test_a_new_entry_and_each_checkpoint_state_the_format(lab):
-    lab.open(untyped("w", steps([], "a")))
+    lab.open_steps(*steps([], "a"))
     begin(lab.api, ["host-1"], id_="w1", name="w")
     assert json.loads(lab.row().log) == {"format": 1}
     run(lab)
@@ -31,7 +31,7 @@ def test_a_new_entry_and_each_checkpoint_state_the_format(lab):
 
 def test_an_entry_without_a_format_is_run(lab):
     seen = []
-    lab.open(untyped("w", steps(seen, "a")))
+    lab.open_steps(*steps(seen, "a"))
     begin_with_log(lab, "{}")
     run(lab)
     assert (seen, lab.row().state) == (["a"], "done")
@@ -39,7 +39,7 @@ def test_an_entry_without_a_format_is_run(lab):
 
 def test_an_entry_of_a_newer_format_is_left_unchanged(lab, caplog):
     seen = []
-    lab.open(untyped("w", steps(seen, "a")))
+    lab.open_steps(*steps(seen, "a"))
     begin_with_log(lab, '{"format": 2, "attempt": "of another type"}')
     before = lab.row()
     run(lab)

@@ -14,14 +14,8 @@ from tests.workflows.toy_cloud import CELL, SERVER, kept_events, untyped
 
 def test_an_event_wakes_who_waits_for_it_and_is_then_gone(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(
-        untyped(
-            "w",
-            (
-                Step("a", waiting(seen, ("plugged", "p")), undo=NOTHING),
-                Step("b", waiting(seen, ("other", "")), undo=NOTHING),
-            ),
-        )
+    lab.open_steps(
+        Step("a", waiting(seen, ("plugged", "p")), undo=NOTHING), Step("b", waiting(seen, ("other", "")), undo=NOTHING)
     )
     lab.begin()
     assert (lab.row().state, seen) == ("parked", [("called", 0)])
@@ -37,14 +31,8 @@ def test_an_event_wakes_who_waits_for_it_and_is_then_gone(lab: EngineHarness) ->
 
 def test_an_event_that_comes_before_the_wait_counts(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(
-        untyped(
-            "w",
-            (
-                Step("a", waiting(seen, ("first", "")), undo=NOTHING),
-                Step("b", waiting(seen, ("early", "k")), undo=NOTHING),
-            ),
-        )
+    lab.open_steps(
+        Step("a", waiting(seen, ("first", "")), undo=NOTHING), Step("b", waiting(seen, ("early", "k")), undo=NOTHING)
     )
     lab.begin()
     lab.event("early", "k")
@@ -63,7 +51,7 @@ def test_an_event_that_comes_while_the_step_runs_is_not_missed(lab: EngineHarnes
         lab.engine.deliver([Event(CELL, SERVER, "now")])
         return Parked((("now", ""),), 60)
 
-    lab.open(untyped("w", (Step("a", do, undo=NOTHING),)))
+    lab.open_steps(Step("a", do, undo=NOTHING))
     lab.begin()
     assert lab.states == {"w1": "done"}
     assert calls == [0, 1]
@@ -71,7 +59,7 @@ def test_an_event_that_comes_while_the_step_runs_is_not_missed(lab: EngineHarnes
 
 def test_all_of_several_events_are_waited_for_without_a_thread(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (Step("a", waiting(seen, ("e", "1"), ("e", "2")), undo=NOTHING),)))
+    lab.open_steps(Step("a", waiting(seen, ("e", "1"), ("e", "2")), undo=NOTHING))
     lab.begin()
     lab.event("e", "2")
     assert lab.row().state == "parked"
@@ -82,7 +70,7 @@ def test_all_of_several_events_are_waited_for_without_a_thread(lab: EngineHarnes
 
 def test_a_deadline_wakes_the_step_with_expired_set(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (Step("a", waiting(seen, ("never", ""), seconds=300), undo=NOTHING),)))
+    lab.open_steps(Step("a", waiting(seen, ("never", ""), seconds=300), undo=NOTHING))
     lab.begin()
     lab.driver.run()
     assert seen == [("called", 0), ("expired", 0)]
@@ -139,7 +127,7 @@ def test_elapsed_counts_from_the_steps_start_over_all_its_waits(lab: EngineHarne
         seen.append(run.elapsed)
         return Done() if run.elapsed >= 9 else Parked(seconds=3)
 
-    lab.open(untyped("w", (Step("a", do, undo=NOTHING), Step("b", do, undo=NOTHING))))
+    lab.open_steps(Step("a", do, undo=NOTHING), Step("b", do, undo=NOTHING))
     lab.begin()
     lab.driver.run()
     assert seen == [0, 3, 6, 9, 0, 3, 6, 9]
@@ -152,7 +140,7 @@ def test_time_in_which_no_conductor_ran_does_not_count_as_elapsed(lab: EngineHar
         seen.append(run.elapsed)
         return Done() if len(seen) == 2 else Parked(seconds=60)
 
-    lab.open(untyped("w", (Step("a", do, undo=NOTHING),)))
+    lab.open_steps(Step("a", do, undo=NOTHING))
     lab.begin()
     lab.clock.sleep(3600)
     lab.driver.crash(same_id=True)
@@ -161,7 +149,7 @@ def test_time_in_which_no_conductor_ran_does_not_count_as_elapsed(lab: EngineHar
 
 
 def test_an_event_for_a_subject_without_workflows_is_not_kept(lab: EngineHarness) -> None:
-    lab.open(untyped("w", steps([], "a")))
+    lab.open_steps(*steps([], "a"))
     lab.event("plugged", "p")
     assert kept_events(lab.api) == 0
 
@@ -175,14 +163,9 @@ def test_events_of_a_failed_attempt_do_not_count_for_the_next(lab: EngineHarness
             raise ValueError("full")
         return Parked((("plugged", "p"),), 60)
 
-    lab.open(
-        untyped(
-            "w",
-            (
-                Step("a", waiting([], ("go", "")), undo=NOTHING),
-                Alternates((Step("b", do, undo=NOTHING),), lambda api, run: True),
-            ),
-        )
+    lab.open_steps(
+        Step("a", waiting([], ("go", "")), undo=NOTHING),
+        Alternates((Step("b", do, undo=NOTHING),), lambda api, run: True),
     )
     lab.begin()
     lab.event("plugged", "p")
@@ -192,7 +175,7 @@ def test_events_of_a_failed_attempt_do_not_count_for_the_next(lab: EngineHarness
 
 def test_runs_beyond_what_memory_may_hold_are_read_again(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (Step("a", waiting(seen, ("e", "")), undo=NOTHING),)))
+    lab.open_steps(Step("a", waiting(seen, ("e", "")), undo=NOTHING))
     object.__setattr__(lab.engine.settings, "kept_runs", 0)
     lab.begin()
     assert [entry.run for entry in lab.engine._entries.values()] == [None]

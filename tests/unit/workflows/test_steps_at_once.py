@@ -9,7 +9,6 @@ import pytest
 from kilonova.core.errors import Conflict
 from kilonova.workflows.engine.step import Done, Step
 from tests.unit.workflows.engine_harness import EngineHarness, Seen, traced_function
-from tests.workflows.toy_cloud import untyped
 
 
 def step(seen: Seen, name: str, at_once: Any = None) -> Step:
@@ -31,7 +30,7 @@ def test_a_step_that_is_done_at_once_costs_no_commit(
     lab: EngineHarness, middle: Any, last: Any, order: list[str], commits: int
 ) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (step(seen, "a"), step(seen, "b", middle), step(seen, "c", last))))
+    lab.open_steps(step(seen, "a"), step(seen, "b", middle), step(seen, "c", last))
     before = lab.faults.commits + 2  # those that insert and claim the workflow
     lab.begin()
     assert (seen, lab.faults.commits - before, lab.states) == (order, commits, {"w1": "done"})
@@ -41,6 +40,6 @@ def test_a_step_that_is_done_at_once_costs_no_commit(
 def test_the_first_step_to_fail_after_one_that_was_done_at_once_undoes_that_too(lab: EngineHarness) -> None:
     seen: Seen = []
     failing = Step("c", traced_function(seen, "c", Conflict("no")), undo=traced_function(seen, "-c"))
-    lab.open(untyped("w", (step(seen, "a"), step(seen, "b", Done()), failing)))
+    lab.open_steps(step(seen, "a"), step(seen, "b", Done()), failing)
     lab.begin()
     assert seen == ["a", "b at once", "c", "-c", "-b", "-a"]

@@ -23,7 +23,13 @@ from tests.workflows.live_migration_scenarios import HOST, control_migration, mi
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.move_requests import evacuate, force_down
 from tests.workflows.scenario_runner import FaultPoints, _reconcile
-from tests.workflows.scenarios import detach_interface, from_volume, guaranteed_port, remove, request_action
+from tests.workflows.scenarios import (
+    delete_last_server,
+    detach_interface,
+    from_volume,
+    guaranteed_port,
+    request_action,
+)
 from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=10)
@@ -101,9 +107,7 @@ def test_an_abort_survives_the_death_of_conductor_and_hosts(cloud: Cloud, moving
 def test_a_deletion_aborts_the_migration(cloud: Cloud, moving: str) -> None:
     with cloud.files["cell1"].read() as connection:
         (running,) = migrations.list_live_in_progress(connection, moving)
-    remove(cloud, moving)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, moving)
     with cloud.files["cell1"].read() as connection:
         assert migrations.get(connection, running.uuid).status == "cancelled"
         assert migrations.list_page(connection, {"instance_uuid": moving}, None, 1) == []

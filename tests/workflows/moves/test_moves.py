@@ -30,7 +30,7 @@ from tests.workflows.scenarios import (
     add_accelerators,
     attach_share,
     booted,
-    remove,
+    delete_last_server,
     request_action,
     server_group,
     soft_delete,
@@ -135,9 +135,7 @@ def test_a_deletion_during_a_confirmation_releases_the_source_after_an_outage_of
     cloud.process.timers.after(120, cloud.away.clear)
     move_requests.confirm(cloud, server)
     cloud.work()
-    remove(cloud, server)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, server)
 
 
 def test_a_resize_is_confirmed_after_the_window(cloud: Cloud) -> None:

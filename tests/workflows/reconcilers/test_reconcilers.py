@@ -35,6 +35,7 @@ from tests.workflows.scenarios import (
     boot,
     booted,
     delete_all_servers,
+    delete_last_server,
     remove,
     report_event,
     server_group,
@@ -349,9 +350,7 @@ def test_a_server_being_built_that_nobody_builds_is_in_error(cloud: Cloud) -> No
 
 
 def tidy_error(cloud: Cloud, uuid: str) -> None:
-    remove(cloud, uuid)
-    cloud.run()
-    assert assert_stable(cloud) == {}
+    delete_last_server(cloud, uuid)
 
 
 # -- usage of quotas ---------------------------------------------------------------------------------------------------

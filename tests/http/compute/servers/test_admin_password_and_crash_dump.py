@@ -10,8 +10,7 @@ from tests.support.resources import act, wait_for_status
 
 
 def test_a_guest_gets_another_password(demo: ComputeClient, server: dict[str, Any]) -> None:
-    act(demo, server, "changePassword", {"adminPass": "a new one"}, status=202)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "changePassword", {"adminPass": "a new one"}, status=202, until="ACTIVE")
     assert "password was changed" in console(demo, server)
     assert wait_for_latest_action(demo, server) == ("changePassword", [("compute_set_admin_password", "Success")])
 
@@ -19,8 +18,7 @@ def test_a_guest_gets_another_password(demo: ComputeClient, server: dict[str, An
 def test_a_guest_that_has_shut_down_keeps_its_password(
     demo: ComputeClient, admin: ComputeClient, server: dict[str, Any]
 ) -> None:
-    act(demo, server, "os-stop", status=202)
-    wait_for_status(demo, server, "SHUTOFF")
+    act(demo, server, "os-stop", status=202, until="SHUTOFF")
     path, body = f"/servers/{server['id']}/action", {"changePassword": {"adminPass": "a new one"}}
     assert "while it is in vm_state stopped" in demo.refused(409, "POST", path, body)
     act(admin, server, "os-resetState", {"state": "active"}, status=202)
@@ -39,8 +37,7 @@ def test_a_guest_writes_a_crash_dump(demo: ComputeClient, server: dict[str, Any]
 
 
 def test_a_guest_that_is_off_cannot_dump(demo: ComputeClient, admin: ComputeClient, server: dict[str, Any]) -> None:
-    act(demo, server, "os-stop", status=202)
-    wait_for_status(demo, server, "SHUTOFF")
+    act(demo, server, "os-stop", status=202, until="SHUTOFF")
     path, body = f"/servers/{server['id']}/action", {"trigger_crash_dump": None}
     assert "while it is in vm_state stopped" in demo.at("2.17").refused(409, "POST", path, body)
     act(admin, server, "os-resetState", {"state": "error"}, status=202)

@@ -10,24 +10,22 @@ import pytest
 from kilonova.core import ids
 from tests.http.compute.interfaces import attach, detach, listed
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import NETWORK, boot_bare, delete
 from tests.support.waiting import wait_until
-
-NET = "/networking/v2.0"
 
 
 @pytest.fixture(scope="module")
 def private(demo: ComputeClient) -> str:
     """The id of the private network."""
-    return str(demo.get("/networks?name=private", service=NET)["networks"][0]["id"])
+    return str(demo.get("/networks?name=private", service=NETWORK)["networks"][0]["id"])
 
 
 @pytest.fixture
 def port(demo: ComputeClient, private: str) -> Iterator[dict[str, Any]]:
     """A port of demo's."""
-    made = demo.ok("POST", "/ports", {"port": {"network_id": private}}, service=NET)["port"]
+    made = demo.ok("POST", "/ports", {"port": {"network_id": private}}, service=NETWORK)["port"]
     yield made
-    demo.ok("DELETE", f"/ports/{made['id']}", service=NET)
+    demo.ok("DELETE", f"/ports/{made['id']}", service=NETWORK)
 
 
 def macs(admin: ComputeClient, server: dict[str, Any]) -> set[str]:
@@ -52,7 +50,7 @@ def test_a_port_is_made_on_a_network_and_deleted_with_the_interface(
     detach(demo, server, made["port_id"])
     assert macs(admin, server) == set()
     wait_until(lambda: demo.get(path)["server"]["addresses"] == {})
-    assert demo.status("GET", f"/ports/{made['port_id']}", service=NET) == 404
+    assert demo.status("GET", f"/ports/{made['port_id']}", service=NETWORK) == 404
     history = [action["action"] for action in demo.get(f"{path}/os-instance-actions")["instanceActions"]]
     assert history[:2] == ["detach_interface", "attach_interface"]
 
@@ -64,7 +62,7 @@ def test_a_users_own_port_stays_when_it_is_detached(
         assert attach(demo, server, port_id=port["id"])["mac_addr"] == port["mac_address"]
         assert "is in use by" in attach(demo, server, 409, port_id=port["id"])
         detach(demo, server, port["id"])
-        shown = demo.get(f"/ports/{port['id']}", service=NET)["port"]
+        shown = demo.get(f"/ports/{port['id']}", service=NETWORK)["port"]
         assert (shown["device_id"], shown["device_owner"]) == ("", "")
 
 
@@ -105,9 +103,9 @@ def test_what_cannot_be_attached_is_refused_and_leaves_nothing(
     demo: ComputeClient, alt: ComputeClient, server: dict[str, Any], private: str, port: dict[str, Any]
 ) -> None:
     unknown = ids.new_uuid()
-    public = demo.get("/networks?name=public", service=NET)["networks"][0]["id"]
-    network = alt.ok("POST", "/networks", {"network": {"name": "alt's"}}, service=NET)["network"]["id"]
-    foreign = alt.ok("POST", "/ports", {"port": {"network_id": network}}, service=NET)["port"]["id"]
+    public = demo.get("/networks?name=public", service=NETWORK)["networks"][0]["id"]
+    network = alt.ok("POST", "/networks", {"network": {"name": "alt's"}}, service=NETWORK)["network"]["id"]
+    foreign = alt.ok("POST", "/ports", {"port": {"network_id": network}}, service=NETWORK)["port"]["id"]
     for status, wanted in (
         (400, {"net_id": private, "port_id": port["id"]}),
         (400, {"fixed_ips": [{"ip_address": "127.100.7.7"}]}),
@@ -121,10 +119,10 @@ def test_what_cannot_be_attached_is_refused_and_leaves_nothing(
         (404, {"port_id": foreign}),
     ):
         assert attach(demo, server, status, **wanted)
-    alt.ok("DELETE", f"/ports/{foreign}", service=NET)
-    alt.ok("DELETE", f"/networks/{network}", service=NET)
+    alt.ok("DELETE", f"/ports/{foreign}", service=NETWORK)
+    alt.ok("DELETE", f"/networks/{network}", service=NETWORK)
     assert listed(demo, server) == []
-    assert demo.get(f"/ports?device_id={server['id']}", service=NET)["ports"] == []
+    assert demo.get(f"/ports?device_id={server['id']}", service=NETWORK)["ports"] == []
     path = f"/servers/{server['id']}"
     for method in ("GET", "DELETE"):
         assert port["id"] in demo.refused(404, method, f"{path}/os-interface/{port['id']}")
@@ -139,11 +137,11 @@ def test_what_cannot_be_attached_is_refused_and_leaves_nothing(
 
 def test_the_port_quota_counts(demo: ComputeClient, admin: ComputeClient, server: dict[str, Any], private: str) -> None:
     quota = f"/quotas/{demo.project}"
-    admin.ok("PUT", quota, {"quota": {"port": 0}}, service=NET)
+    admin.ok("PUT", quota, {"quota": {"port": 0}}, service=NETWORK)
     try:
         assert "uota" in attach(demo, server, 403, net_id=private)
     finally:
-        admin.ok("DELETE", quota, service=NET)
+        admin.ok("DELETE", quota, service=NETWORK)
     assert listed(demo, server) == []
 
 

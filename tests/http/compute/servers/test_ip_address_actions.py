@@ -10,9 +10,7 @@ import pytest
 
 from kilonova.conductor.reconcilers import network_cache
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
-
-NET = "/networking/v2.0"
+from tests.support.resources import NETWORK, boot_bare, delete
 
 
 @pytest.fixture(scope="module")
@@ -24,7 +22,7 @@ def old(demo: ComputeClient) -> ComputeClient:
 @pytest.fixture(scope="module")
 def network(demo: ComputeClient) -> str:
     """The id of the network `private`."""
-    return str(demo.get("/networks?name=private", service=NET)["networks"][0]["id"])
+    return str(demo.get("/networks?name=private", service=NETWORK)["networks"][0]["id"])
 
 
 @pytest.fixture
@@ -66,7 +64,7 @@ def test_a_floating_ip_leads_to_one_server_after_the_other(
         body = {"removeFloatingIp": {"address": address}}
         assert "is not associated with" in old.refused(409, "POST", f"/servers/{other}/action", body)
     act(old, servers[1], "removeFloatingIp", address=address)
-    assert demo.get(f"/floatingips/{floating['id']}", service=NET)["floatingip"]["port_id"] is None
+    assert demo.get(f"/floatingips/{floating['id']}", service=NETWORK)["floatingip"]["port_id"] is None
     assert addresses(old, servers[1], "floating") == []
 
 
@@ -98,7 +96,7 @@ def test_a_fixed_address_is_added_and_removed(old: ComputeClient, servers: list[
     (first,) = addresses(old, server, "fixed")
     act(old, server, "addFixedIp", networkId=network)
     both = addresses(old, server, "fixed")
-    (port,) = old.get(f"/ports?device_id={server}", service=NET)["ports"]
+    (port,) = old.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
     assert sorted(fixed["ip_address"] for fixed in port["fixed_ips"]) == sorted(both)
     (second,) = set(both) - {first}
     act(old, server, "removeFixedIp", address=second)
@@ -129,10 +127,10 @@ def test_an_administrator_can_refresh_the_interfaces(
 ) -> None:
     server, path = servers[0], f"/servers/{servers[0]}/action"
     before = addresses(old, server, "fixed")
-    (port,) = old.get(f"/ports?device_id={server}", service=NET)["ports"]
+    (port,) = old.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
     monkeypatch.setattr(network_cache, "network_info", Mock())  # events about the change are lost
     wanted = {"port": {"fixed_ips": [*port["fixed_ips"], {"subnet_id": port["fixed_ips"][0]["subnet_id"]}]}}
-    changed = admin.ok("PUT", f"/ports/{port['id']}", wanted, service=NET)["port"]["fixed_ips"]
+    changed = admin.ok("PUT", f"/ports/{port['id']}", wanted, service=NETWORK)["port"]["fixed_ips"]
     assert addresses(old, server, "fixed") == before
     old.refused(403, "POST", path, {"injectNetworkInfo": None})
     admin.ok("POST", path, {"injectNetworkInfo": None}, status=202)

@@ -10,9 +10,7 @@ import pytest
 from kilonova.http.transport import WsgiTransport
 from tests.http.compute.interfaces import attach
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import NETWORK, boot_bare, build_server_body, create_user, delete
-
-IDENTITY = "/identity/v3"
+from tests.support.resources import IDENTITY, NETWORK, boot_bare, build_server_body, create_user, delete
 
 
 @pytest.fixture

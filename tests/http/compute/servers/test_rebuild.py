@@ -11,7 +11,7 @@ import pytest
 from kilonova.core import ids
 from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import IMAGE, act, boot_bare, delete, upload_image, wait_for_status
+from tests.support.resources import IMAGE, act, boot_bare, delete, root_volume, upload_image, wait_for_status
 
 pytestmark = pytest.mark.slow(sample=2)
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
@@ -29,8 +29,7 @@ def other(demo: ComputeClient) -> Iterator[str]:
 def test_a_server_gets_a_new_root_disk_from_another_image(
     demo: ComputeClient, server: dict[str, Any], other: str
 ) -> None:
-    act(demo, server, "reboot", {"type": "HARD"}, status=202)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "reboot", {"type": "HARD"}, status=202, until="ACTIVE")
     assert "boot 2 at" in console(demo, server)
     answer = act(demo, server, "rebuild", {"imageRef": other, "name": "new"}, status=202)["server"]
     assert (answer["status"], answer["image"]["id"], answer["name"]) == ("REBUILD", other, "new")
@@ -46,20 +45,17 @@ def test_a_server_gets_a_new_root_disk_from_another_image(
 
 
 def test_a_stopped_server_is_stopped_afterwards(demo: ComputeClient, server: dict[str, Any]) -> None:
-    act(demo, server, "os-stop", status=202)
-    wait_for_status(demo, server, "SHUTOFF")
+    act(demo, server, "os-stop", status=202, until="SHUTOFF")
     act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202)
     assert wait_for_status(demo, server, "SHUTOFF")["OS-EXT-STS:power_state"] == 4
-    act(demo, server, "os-start", status=202)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "os-start", status=202, until="ACTIVE")
 
 
 def test_a_server_in_error_is_active_afterwards(
     demo: ComputeClient, admin: ComputeClient, server: dict[str, Any]
 ) -> None:
     act(admin, server, "os-resetState", {"state": "error"}, status=202)
-    act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202, until="ACTIVE")
 
 
 def test_every_attribute_changes_in_its_version(demo: ComputeClient, server: dict[str, Any]) -> None:
@@ -153,8 +149,7 @@ def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_st
     shown = wait_for_status(demo, server, "ERROR")
     assert "does not accept the image" in shown["fault"]["message"]
     assert shown["image"]["id"] == server["image"]["id"]
-    act(demo, server, "reboot", {"type": "HARD"}, status=202)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "reboot", {"type": "HARD"}, status=202, until="ACTIVE")
     assert "boot 2 at" in console(demo, server)
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
@@ -168,14 +163,7 @@ def test_a_trait_that_the_host_does_not_have_is_refused_as_well(demo: ComputeCli
 
 def test_a_server_on_a_volume_gets_another_image_from_2_93_on(demo: ComputeClient, other: str) -> None:
     image = next(one["id"] for one in demo.get("/images", service=IMAGE)["images"] if one["id"] != other)
-    disk = {
-        "uuid": image,
-        "source_type": "image",
-        "destination_type": "volume",
-        "volume_size": 1,
-        "boot_index": 0,
-        "delete_on_termination": True,
-    }
+    disk = root_volume(image)
     server = boot_bare(demo, imageRef="", block_device_mapping_v2=[disk])
     path = f"/servers/{server['id']}/action"
     refusal = demo.at("2.92").refused(400, "POST", path, {"rebuild": {"imageRef": other}})

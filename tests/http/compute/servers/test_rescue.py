@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.core import ids
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import IMAGE, act, boot_bare, delete, wait_for_status
+from tests.support.resources import IMAGE, act, boot_bare, delete, root_volume, wait_for_status
 
 
 @pytest.mark.also_with_threads
@@ -17,8 +17,7 @@ def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
     demo: ComputeClient, server: dict[str, Any], first: str | None
 ) -> None:
     if first is not None:
-        act(demo, server, first, status=202)
-        wait_for_status(demo, server, "SHUTOFF")
+        act(demo, server, first, status=202, until="SHUTOFF")
     answer = act(demo, server, "rescue", {"adminPass": "let me in"}, status=200)
     assert answer == {"adminPass": "let me in"}
     assert wait_for_status(demo, server, "RESCUE")["OS-EXT-STS:power_state"] == 1
@@ -27,8 +26,7 @@ def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
     assert "while it is in vm_state rescued" in demo.refused(
         409, "POST", f"/servers/{server['id']}/action", {"rescue": None}
     )
-    act(demo, server, "unrescue", status=202)
-    wait_for_status(demo, server, "ACTIVE")
+    act(demo, server, "unrescue", status=202, until="ACTIVE")
 
 
 def test_without_a_password_one_is_made(demo: ComputeClient, server: dict[str, Any]) -> None:
@@ -38,8 +36,7 @@ def test_without_a_password_one_is_made(demo: ComputeClient, server: dict[str, A
 
 def test_a_rescued_server_can_be_deleted(demo: ComputeClient) -> None:
     server = boot_bare(demo)
-    act(demo, server, "rescue", status=200)
-    wait_for_status(demo, server, "RESCUE")
+    act(demo, server, "rescue", status=200, until="RESCUE")
     delete(demo, server["id"])
 
 
@@ -68,14 +65,7 @@ def test_an_emulated_tpm_cannot_be_rescued(demo: ComputeClient, admin: ComputeCl
 
 def test_a_server_on_a_volume_needs_a_new_microversion_and_an_image_for_it(demo: ComputeClient) -> None:
     image = demo.get("/images", service=IMAGE)["images"][0]["id"]
-    disk = {
-        "uuid": image,
-        "source_type": "image",
-        "destination_type": "volume",
-        "volume_size": 1,
-        "boot_index": 0,
-        "delete_on_termination": True,
-    }
+    disk = root_volume(image)
     server = boot_bare(demo, imageRef="", block_device_mapping_v2=[disk])
     path = f"/servers/{server['id']}/action"
     with_image = {"rescue": {"rescue_image_ref": image}}
