@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -34,9 +33,3 @@ def extra(users: DeploymentUsers, tmp_path: Path) -> Iterator[ExtraProcesses]:
     found = ExtraProcesses(users, tmp_path)
     yield found
     end(found.made)
-
-
-def free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])

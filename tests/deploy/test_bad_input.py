@@ -10,8 +10,9 @@ import pytest
 
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS
-from tests.deploy.extra_processes import ExtraProcesses, extra, free_port
+from tests.deploy.extra_processes import ExtraProcesses, extra
 from tests.deploy.users_and_invariants import DeploymentUsers, clear
+from tests.ports import free_port
 from tests.support.resources import create, wait_for_status
 from tests.support.waiting import wait_until
 

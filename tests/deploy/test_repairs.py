@@ -10,7 +10,8 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from kilonova.core import ids
-from tests.deploy.extra_processes import extra, free_port
+from tests.deploy.extra_processes import extra
+from tests.ports import free_port
 from tests.support.compute_client import BASE
 from tests.support.monitoring import fetch
 from tests.support.resources import PLACEMENT

@@ -15,6 +15,12 @@ from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_
 from tests.scheduler.fake_cloud import CELL, SMALL, Cloud
 
 
+def load_cache(cloud: Cloud) -> HostCache:
+    store = HostCache(cloud)
+    store.get_snapshot()
+    return store
+
+
 def reads(monkeypatch: pytest.MonkeyPatch, *names: str) -> list[str]:
     """The names of these query functions, each time one is called."""
     called: list[str] = []
@@ -65,8 +71,7 @@ def test_a_changed_row_is_read_alone_at_the_next_check(
     cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     fake_clock.sleep(30)
     called = reads(monkeypatch, *LOADS)
     table = cell_schema.compute_nodes
@@ -83,8 +88,7 @@ def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: 
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "a").values(updated_at=datetime(2026, 6, 1)))
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     fake_clock.sleep(30)
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "b").values(running_vms=7))
@@ -94,8 +98,7 @@ def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: 
 
 def test_a_changed_service_is_noticed_as_well(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     fake_clock.sleep(30)
     cloud.change_service("a", disabled=True, disabled_reason="why")
     row = store.get_snapshot().hosts[cloud.uuid_of("a")]
@@ -104,8 +107,7 @@ def test_a_changed_service_is_noticed_as_well(cloud: Cloud, fake_clock) -> None:
 
 def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a", "b")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.compute_nodes).where(cell_schema.compute_nodes.c.host == "a"))
     fake_clock.sleep(CHECK_EVERY)
@@ -145,8 +147,7 @@ def test_more_disk_space_than_the_rows_expect_is_warned_of(
 
 def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     called = reads(monkeypatch, *LOADS)
     store.invalidate(())
     store.get_snapshot()
@@ -157,8 +158,7 @@ def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
     cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b", "c")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     cloud.change_service("a", disabled=True)
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.compute_nodes).where(cell_schema.compute_nodes.c.host == "b"))
@@ -171,8 +171,7 @@ def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
 
 def test_all_hosts_are_read_again_when_none_is_named(cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     called = reads(monkeypatch, *LOADS)
     store.invalidate(())
     store.get_snapshot()
@@ -183,8 +182,7 @@ def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
     cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:  # a writer whose clock is wrong
         connection.execute(sa.update(table).values(running_vms=7, updated_at=datetime(2020, 1, 1)))
@@ -288,8 +286,7 @@ def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, fake_clock) -> Non
 def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Cloud, fake_clock) -> None:
     cloud.add_hosts("a")
     uuid = cloud.uuid_of("a")
-    store = HostCache(cloud)
-    store.get_snapshot()
+    store = load_cache(cloud)
     store.add_claims([uuid, uuid], SMALL)
     assert store.get_unreported_claims()[uuid].servers == 2
     fake_clock.sleep(5)

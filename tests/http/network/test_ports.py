@@ -12,6 +12,7 @@ from tests.support.concurrency import run_threads
 from tests.support.waiting import wait_until
 
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
+BOUND = {"project_id": "pdemo", "device_id": SERVER, "device_owner": "compute:nova", "binding__host_id": "h"}
 
 
 @pytest.fixture
@@ -199,14 +200,7 @@ def test_lifecycle_events_of_a_servers_port_are_sent_to_compute(
 
 
 def test_compute_is_notified_of_its_own_changes_too(app: Any, notifier: Any, service: Any, network: str) -> None:
-    made = service.make(
-        "port",
-        network_id=network,
-        project_id="pdemo",
-        device_id=SERVER,
-        device_owner="compute:nova",
-        binding__host_id="h",
-    )
+    made = service.make("port", network_id=network, **BOUND)
     service.call("DELETE", f"/ports/{made['id']}")
     app.start()
     app.stop()
@@ -216,28 +210,14 @@ def test_compute_is_notified_of_its_own_changes_too(app: Any, notifier: Any, ser
 def test_events_that_compute_does_not_take_are_sent_again(app: Any, notifier: Any, service: Any, network: str) -> None:
     notifier.failures = 1
     app.start()
-    service.make(
-        "port",
-        network_id=network,
-        project_id="pdemo",
-        device_id=SERVER,
-        device_owner="compute:nova",
-        binding__host_id="h",
-    )
+    service.make("port", network_id=network, **BOUND)
     wait_until(lambda: notifier.batches)
     app.stop()
     assert notifier.names == ["network-vif-plugged"]
 
 
 def test_recent_plug_events_are_sent_again_after_a_restart(app: Any, notifier: Any, service: Any, network: str) -> None:
-    service.make(
-        "port",
-        network_id=network,
-        project_id="pdemo",
-        device_id=SERVER,
-        device_owner="compute:nova",
-        binding__host_id="h",
-    )
+    service.make("port", network_id=network, **BOUND)
     app.start()
     app.stop()
     app.start()
