@@ -75,3 +75,8 @@ def boot_on(here: RunningCloud, host: str, **values: Any) -> str:
 def get_status_and_host(here: RunningCloud, server: str) -> tuple[str, str]:
     shown = here.admin.at("2.74").get(f"/servers/{server}")["server"]
     return shown["status"], shown[HOST]
+
+
+def get_host(here: RunningCloud, server: str) -> str:
+    """Where a server is, as an administrator sees it."""
+    return str(here.admin.get(f"/servers/{server}")["server"][HOST])

@@ -19,8 +19,8 @@ def scheduler(cloud: Cloud, **options: Any) -> Scheduler:
     return Scheduler(cloud, cloud.placement, SchedulerSettings(**options))
 
 
-def ask(made: Scheduler, spec: RequestSpec, *servers: str, alternates: bool = True) -> Destinations:
-    return made.select_destinations(CONTEXT, SelectDestinations(spec, servers or (ids.new_uuid(),), alternates))
+def ask(made: Scheduler, spec: RequestSpec, *servers: str, alternates: bool = True, **more: Any) -> Destinations:
+    return made.select_destinations(CONTEXT, SelectDestinations(spec, servers or (ids.new_uuid(),), alternates, **more))
 
 
 def hosts(found: Destinations) -> list[list[str]]:

@@ -9,27 +9,22 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.calls import Destinations, SelectDestinations
+from kilonova.bus.calls import Destinations
 from kilonova.cells import group_hosts
 from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.scheduling.errors import NoValidHost
-from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import Destination, FlavorSpec
 from kilonova.scheduler import pipeline, registry
 from kilonova.scheduler.host_selector import HostSelector
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.plugins import Filter
-from kilonova.scheduler.service import Scheduler
-from tests.scheduler.destinations import scheduler
+from tests.scheduler.destinations import ask, scheduler
 from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
-
-
-def ask(made: Scheduler, spec: RequestSpec, *servers: str, **more: Any) -> Destinations:
-    return made.select_destinations(CONTEXT, SelectDestinations(spec, servers or (ids.new_uuid(),), **more))
 
 
 def winners(found: Destinations) -> list[str]:

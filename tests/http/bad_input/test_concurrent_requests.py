@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.api_client import Response
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import create_user
+from tests.support.resources import build_server_body, create_user
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
@@ -65,8 +65,7 @@ def usage(admin: ComputeClient, project: str) -> dict[str, int]:
 
 
 def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
-    image = client.get("/v2/images?status=active", service="/image")["images"][0]["id"]
-    return {"server": {"name": "s", "flavorRef": "42", "imageRef": image, "networks": "none"} | values}
+    return build_server_body(client, **{"networks": "none"} | values)
 
 
 def wait_for_builds(client: ComputeClient) -> Counter[str]:

@@ -11,6 +11,7 @@ from kilonova.core import ids, json
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.engine import Database
+from tests.support import resources
 from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
@@ -21,13 +22,10 @@ PATH = "/os-assisted-volume-snapshots"
 @pytest.fixture
 def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
     """A volume of demo's that the server has."""
-    made = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUMES)["volume"]["id"]
-    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
-    path = f"/servers/{server['id']}/os-volume_attachments"
-    demo.ok("POST", path, {"volumeAttachment": {"volumeId": made}})
-    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "in-use")
+    made = resources.volume(demo)
+    resources.attach_volume(demo, server, made)
     yield made
-    demo.ok("DELETE", f"{path}/{made}", status=202)
+    demo.ok("DELETE", f"/servers/{server['id']}/os-volume_attachments/{made}", status=202)
     wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
     demo.ok("DELETE", f"/volumes/{made}?cascade=true", service=VOLUMES)
 

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.support import api_clients
+from tests.scenario.move_helpers import get_host
 from tests.scenario.scheduler_commands import SERVICE, Command, command, wait_for_decision
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import BASE
@@ -35,14 +36,10 @@ def unwrapped(result: tuple[int, str]) -> str:
     return " ".join(result[1].split())
 
 
-def host_of(here: RunningCloud, server: str) -> str:
-    return str(here.admin.get(f"/servers/{server}")["server"]["OS-EXT-SRV-ATTR:host"])
-
-
 @pytest.mark.also_with_threads
 def test_a_scheduling_decision_is_explained_stage_by_stage(here: RunningCloud, command: Command) -> None:
     server = boot(here.demo.at("2.37"), networks="none")["id"]
-    host = host_of(here, server)
+    host = get_host(here, server)
     decision = wait_for_decision(here, server, f"?host={host}")
     assert [row["number"] for row in decision["stages"]] == list(range(1, 9))
     told = stages(decision)
@@ -268,7 +265,7 @@ def test_lists_are_in_pages_and_only_for_administrators(here: RunningCloud) -> N
     second = here.admin.get(link["href"].removeprefix(BASE + SERVICE), service=SERVICE)["decisions"]
     assert second[0]["id"] < first["decisions"][-1]["id"]
     (own,) = here.admin.get(f"/decisions?server={server}&outcome=placed", service=SERVICE)["decisions"]
-    assert (own["servers"], own["host"]) == (1, host_of(here, server))
+    assert (own["servers"], own["host"]) == (1, get_host(here, server))
     asked = {"simulate": {"flavor": "m1.tiny"}}, {"capacity": {"flavor": "m1.tiny"}}
     for method, path, body in (
         ("GET", "/decisions", None),

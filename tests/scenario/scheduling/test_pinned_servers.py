@@ -15,7 +15,7 @@ from tests.databases import CloudDatabases
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot, create, delete, image, wait_for_status
+from tests.support.resources import boot, create, delete, image, wait_for_build, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=7)
@@ -52,12 +52,7 @@ def fill(client: ComputeClient, flavor_id: str) -> list[str]:
 
 
 def ended(client: ComputeClient, server: str) -> dict[str, Any]:
-    def found() -> dict[str, Any] | None:
-        shown: dict[str, Any] = client.get(f"/servers/{server}")["server"]
-        return shown if shown["status"] in ("ACTIVE", "ERROR") and shown["OS-EXT-STS:task_state"] is None else None
-
-    shown: dict[str, Any] = wait_until(found)
-    return shown
+    return wait_until(lambda: (shown := wait_for_build(client, server))["OS-EXT-STS:task_state"] is None and shown)
 
 
 @pytest.mark.also_with_threads

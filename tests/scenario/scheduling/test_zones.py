@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.scenario.move_helpers import get_host
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot, create, delete, image, wait_for_build, wait_for_status
@@ -30,11 +31,6 @@ def hosts(here: RunningCloud) -> Iterator[list[str]]:
     assert here.left() == NO_LEFTOVERS
 
 
-def host_of(here: RunningCloud, server: str) -> str:
-    """Where a server is, as an administrator sees it."""
-    return str(here.admin.get(f"/servers/{server}")["server"]["OS-EXT-SRV-ATTR:host"])
-
-
 def set_status(here: RunningCloud, host: str, status: str) -> None:
     """Enable or disable the compute service of a host."""
     admin = here.admin.at(VERSION)
@@ -54,9 +50,9 @@ def test_a_zone_of_an_aggregate_is_where_its_servers_go(here: RunningCloud, host
     for _ in range(3):
         server = boot(demo, availability_zone="east", networks="none")
         assert server["OS-EXT-AZ:availability_zone"] == "east"
-        assert host_of(here, server["id"]) == hosts[1]
+        assert get_host(here, server["id"]) == hosts[1]
     elsewhere = boot(demo, availability_zone="nova", networks="none")
-    assert host_of(here, elsewhere["id"]) != hosts[1]
+    assert get_host(here, elsewhere["id"]) != hosts[1]
     nowhere = {"name": "s", "flavorRef": "42", "imageRef": image(demo), "networks": "none", "availability_zone": "west"}
     demo.refused(400, "POST", "/servers", {"server": nowhere})
     delete(demo, *(row["id"] for row in demo.get("/servers")["servers"]))
@@ -70,7 +66,7 @@ def test_a_disabled_host_gets_no_server_until_it_is_enabled(here: RunningCloud, 
     for host in hosts[:2]:
         set_status(here, host, "disabled")
     try:
-        placed = {host_of(here, boot(demo, networks="none")["id"]) for _ in range(3)}
+        placed = {get_host(here, boot(demo, networks="none")["id"]) for _ in range(3)}
         assert placed == {hosts[2]}
     finally:
         for host in hosts[:2]:
@@ -79,7 +75,7 @@ def test_a_disabled_host_gets_no_server_until_it_is_enabled(here: RunningCloud, 
     wait_until(
         lambda: here.placement(forbidding)["resource_providers"] == []
     )  # the agent tells placement a little later
-    placed = {host_of(here, boot(demo, networks="none")["id"]) for _ in range(2)}
+    placed = {get_host(here, boot(demo, networks="none")["id"]) for _ in range(2)}
     assert placed == set(hosts[:2])
 
 
@@ -115,7 +111,7 @@ def test_a_host_that_fails_is_replaced_by_another(tmp_path: Path) -> None:
     with faulty(tmp_path, "spawn@1") as here:
         server = boot(here.demo.at(VERSION))
         (provider,) = here.allocations(server["id"])
-        assert provider == here.provider(host_of(here, server["id"]))
+        assert provider == here.provider(get_host(here, server["id"]))
         delete(here.demo, server["id"])
         assert here.left() == NO_LEFTOVERS
 

@@ -16,6 +16,7 @@ from tests.support.resources import (
     boot_bare,
     delete,
     image,
+    root_disk,
     upload_image,
     volume,
     volume_gone,
@@ -57,11 +58,6 @@ def request(client: ComputeClient, **values: Any) -> dict[str, Any]:
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image(client)} | values}
 
 
-def own_image(client: ComputeClient) -> dict[str, Any]:
-    """Return the block device mapping for the image as root disk, which clients add to their requests."""
-    return {"uuid": image(client), "source_type": "image", "destination_type": "local", "boot_index": 0}
-
-
 def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_the_volume(
     demo: ComputeClient, snapshot: str
 ) -> None:
@@ -70,7 +66,7 @@ def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_
     made = upload_image(
         demo, b"", bdm_v2="True", block_device_mapping=json.dumps([mapping]), root_device_name="/dev/vda"
     )
-    listed = own_image(demo) | {"uuid": made}
+    listed = root_disk(image(demo)) | {"uuid": made}
     to_volume = listed | {"destination_type": "volume", "volume_size": 1}
     for given, devices in ((made, []), (made, [listed]), ("", [to_volume])):
         server = boot_bare(demo, imageRef=given, block_device_mapping_v2=devices)
@@ -102,7 +98,7 @@ def test_guests_have_the_ephemeral_disk_and_the_swap_of_their_flavor(demo: Compu
 
 def test_the_request_divides_the_ephemeral_disk_and_makes_the_swap_smaller(demo: ComputeClient, roomy: str) -> None:
     blank = {"source_type": "blank", "destination_type": "local", "boot_index": -1}
-    wanted = [own_image(demo), blank | {"volume_size": 4}, blank | {"volume_size": 32, "guest_format": "swap"}]
+    wanted = [root_disk(image(demo)), blank | {"volume_size": 4}, blank | {"volume_size": 32, "guest_format": "swap"}]
     server = boot_bare(demo, flavorRef=roomy, block_device_mapping_v2=wanted)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 4 * GIB, "vdc": 32 * MIB}
     delete(demo, server)
@@ -158,12 +154,12 @@ LOCAL = {"source_type": "blank", "destination_type": "local"}
 def test_disks_that_cannot_be_had_are_refused(
     demo: ComputeClient, roomy: str, device: dict[str, Any], named: str
 ) -> None:
-    body = request(demo, flavorRef=roomy, block_device_mapping_v2=[own_image(demo), device])
+    body = request(demo, flavorRef=roomy, block_device_mapping_v2=[root_disk(image(demo)), device])
     assert named in demo.refused(400, "POST", "/servers", body)
 
 
 def test_a_mapping_may_repeat_its_uuid_and_have_an_empty_connection_info(demo: ComputeClient) -> None:
-    root = own_image(demo)
+    root = root_disk(image(demo))
     server = boot_bare(demo, block_device_mapping_v2=[root | {"image_id": root["uuid"], "connection_info": "{}"}])
     assert set(disks(demo, server["id"])) == {"vda"}
     delete(demo, server["id"])

@@ -10,6 +10,7 @@ import pytest
 
 from kilonova.embedded.volumes.tables import VOLUMES
 from kilonova.sql.engine import Database
+from tests.support import resources
 from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
@@ -19,12 +20,10 @@ VOLUME: dict[str, Any] = {"service": "/volume/v3"}
 @pytest.fixture
 def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
     """A volume that the server has."""
-    made = str(demo.ok("POST", "/volumes", {"volume": {"size": 1}}, **VOLUME)["volume"]["id"])
-    path = f"/servers/{server['id']}/os-volume_attachments"
-    demo.ok("POST", path, {"volumeAttachment": {"volumeId": made}})
-    wait_until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "in-use")
+    made = resources.volume(demo)
+    resources.attach_volume(demo, server, made)
     yield made
-    demo.ok("DELETE", f"{path}/{made}", status=202)
+    demo.ok("DELETE", f"/servers/{server['id']}/os-volume_attachments/{made}", status=202)
     wait_until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "available")
     demo.ok("DELETE", f"/volumes/{made}", **VOLUME)
 
