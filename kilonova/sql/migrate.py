@@ -23,7 +23,6 @@ from sqlalchemy.engine import Connection
 from sqlalchemy.pool import NullPool, StaticPool
 
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.sql import collation
 from kilonova.sql import connection as own
 from kilonova.sql.engine import JSON_CODEC, Database
 from kilonova.sql.urls import create_engine
@@ -149,7 +148,7 @@ def create_missing(database: Database, metadata: sa.MetaData) -> None:
     try:
         with engine.connect() as connection, _locked_transaction(connection):
             if not sa.inspect(connection).get_table_names():
-                collation.set_exact_collation(connection)
+                set_exact_collation(connection)
             metadata.create_all(connection)
     finally:
         engine.dispose()
@@ -188,7 +187,7 @@ def upgrade(database: Database, scripts: str, to: str = "head") -> None:
     try:
         with engine.connect() as connection, _locked_transaction(connection):
             if _read_revision(connection) is None:
-                collation.set_exact_collation(connection)
+                set_exact_collation(connection)
             _upgrade(connection, scripts, to)
     finally:
         engine.dispose()
@@ -203,7 +202,7 @@ def _create(
         for table in metadata.sorted_tables:
             if table.name in present:
                 raise DatabaseForeign(database=_mask_url(connection), table=table.name)
-        collation.set_exact_collation(connection)
+        set_exact_collation(connection)
         _version.create(connection, checkfirst=True)
         connection.execute(sa.insert(_version), {"version_num": INCOMPLETE})
     metadata.create_all(connection, checkfirst=not new)
@@ -293,3 +292,13 @@ def _find_package_dir(scripts: str) -> Path:
     if spec is None or spec.origin is None:
         raise ModuleNotFoundError(f"There is no package {scripts}", name=scripts)
     return Path(spec.origin).parent
+
+
+def set_exact_collation(connection: Connection) -> None:
+    """Set the default collation for new tables of this database. SQLite and PostgreSQL compare exactly anyway."""
+    # The default collations of MariaDB and MySQL treat `a`, `A` and `á` as equal, all emoji as equal, and ignore
+    # trailing spaces.
+    if connection.dialect.name in ("mysql", "mariadb"):
+        is_mariadb = getattr(connection.dialect, "is_mariadb", False)
+        collation = "utf8mb4_nopad_bin" if is_mariadb else "utf8mb4_0900_bin"
+        connection.exec_driver_sql(f"ALTER DATABASE CHARACTER SET utf8mb4 COLLATE {collation}")

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.network import errors, prefixes, sharing
+from kilonova.embedded.network import errors, sharing
 from kilonova.embedded.network.api_conventions import (
     ADMINS,
     CONVENTIONS,
@@ -84,7 +84,7 @@ ADDRESS_SCOPE = sharing.make_shareable("address_scope", Resource(
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     row["ip_version"] = _get_version(row["prefixes"])
     family = _FAMILIES[row["ip_version"]]
-    row["prefixes"] = prefixes.merge(row["prefixes"])
+    row["prefixes"] = merge_prefixes(row["prefixes"])
     for name, default in (("min_prefixlen", family.default_min), ("max_prefixlen", family.max)):
         row[name] = default if row[name] is None else row[name]
     if row["default_prefixlen"] is None:
@@ -122,16 +122,16 @@ def _check_scope(c: Connection, caller: Caller, row: Row) -> None:
     if scope["ip_version"] != row["ip_version"]:
         raise errors.HTTPBadRequest(f"Address scope {scope['id']} is for IPv{scope['ip_version']}, unlike the pool.")
     for other in subnet_pools.find(c, {"address_scope_id": scope["id"]}):
-        if other["id"] != row["id"] and prefixes.overlap(row["prefixes"], other["prefixes"]):
+        if other["id"] != row["id"] and prefixes_overlap(row["prefixes"], other["prefixes"]):
             raise errors.AddressScopePrefixConflict(id=scope["id"])
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if "prefixes" in changes:
         _get_version([*row["prefixes"], *changes["prefixes"]])
-        if prefixes.subtract(row["prefixes"], changes["prefixes"]):
+        if subtract_prefixes(row["prefixes"], changes["prefixes"]):
             raise errors.IllegalSubnetPoolPrefixUpdate(reason="an update must keep the existing prefixes")
-        changes["prefixes"] = _check_count(prefixes.merge(changes["prefixes"]))
+        changes["prefixes"] = _check_count(merge_prefixes(changes["prefixes"]))
     if "is_default" in changes:
         changes["is_default"] = changes["is_default"] or None
     new = row | changes
@@ -191,9 +191,9 @@ def _add_prefixes(added: list[str], c: Connection, caller: Caller, row: Row) -> 
 
 def _remove_prefixes(removed: list[str], c: Connection, caller: Caller, row: Row) -> Row:
     removed = [cidr for cidr in removed if ipaddress.ip_network(cidr).version == row["ip_version"]]
-    if prefixes.overlap(removed, (subnet["cidr"] for subnet in subnets.find(c, {"subnetpool_id": row["id"]}))):
+    if prefixes_overlap(removed, (subnet["cidr"] for subnet in subnets.find(c, {"subnetpool_id": row["id"]}))):
         raise errors.IllegalSubnetPoolPrefixUpdate(reason="a subnet uses one of these prefixes")
-    return {"prefixes": _check_count(prefixes.subtract(row["prefixes"], removed))}
+    return {"prefixes": _check_count(subtract_prefixes(row["prefixes"], removed))}
 
 
 _CHANGES: Final = {"add_prefixes": _add_prefixes, "remove_prefixes": _remove_prefixes}
@@ -262,9 +262,9 @@ def allocate(c: Connection, pool: Row, project: str, cidr: str | None, length: i
         raise errors.HTTPBadRequest(f"Subnet pool {pool['id']} has prefix lengths from {bounds}, not {length}.")
     allocated = subnets.find(c, {"subnetpool_id": pool["id"]})
     _check_quota(pool, [subnet["cidr"] for subnet in allocated if subnet["project_id"] == project], length)
-    free = prefixes.subtract(pool["prefixes"], (subnet["cidr"] for subnet in allocated))
+    free = subtract_prefixes(pool["prefixes"], (subnet["cidr"] for subnet in allocated))
     if cidr is not None:
-        if prefixes.subtract([cidr], free):
+        if subtract_prefixes([cidr], free):
             raise errors.SubnetAllocationError(id=pool["id"], range=cidr)
         return cidr
     fitting = [network for network in map(ipaddress.ip_network, free) if network.prefixlen <= length]
@@ -278,3 +278,34 @@ def _check_quota(pool: Row, held: Sequence[str], length: int) -> None:
     wanted = 2 ** (family.max - length) + sum(ipaddress.ip_network(cidr).num_addresses for cidr in held)
     if pool["default_quota"] and wanted > pool["default_quota"] * 2 ** (family.max - family.quota_unit):
         raise errors.SubnetPoolQuotaExceeded(id=pool["id"], quota=pool["default_quota"], unit=family.quota_unit)
+
+
+def merge_prefixes(cidrs: Iterable[str]) -> list[str]:
+    """Return the shortest list of CIDRs that covers the same addresses, in ascending order."""
+    return subtract_prefixes(cidrs, ())
+
+
+def subtract_prefixes(cidrs: Iterable[str], removed: Iterable[str]) -> list[str]:
+    """Return the addresses of `cidrs` that are not in `removed`, as the shortest ascending list of CIDRs."""
+    holes = _parse_prefixes(removed)
+    remaining: list[Any] = []
+    for network in _parse_prefixes(cidrs):
+        kind, start, end = type(network[0]), int(network[0]), int(network[-1])
+        for hole in filter(network.overlaps, holes):
+            if start < int(hole[0]):
+                remaining += ipaddress.summarize_address_range(kind(start), hole[0] - 1)
+            start = int(hole[-1]) + 1
+        if start <= end:
+            remaining += ipaddress.summarize_address_range(kind(start), kind(end))
+    return [str(network) for network in remaining]
+
+
+def prefixes_overlap(first: Iterable[str], second: Iterable[str]) -> bool:
+    """Return whether two lists of CIDRs have an address in common."""
+    merged = merge_prefixes(first)
+    return subtract_prefixes(merged, second) != merged
+
+
+def _parse_prefixes(cidrs: Iterable[str]) -> list[Any]:
+    networks: list[Any] = [ipaddress.ip_network(cidr) for cidr in cidrs]
+    return list(ipaddress.collapse_addresses(networks))

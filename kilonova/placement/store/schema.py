@@ -8,7 +8,7 @@ that all readers use the same integer. `changes` and `change_heads` are the chan
 Ids are never reused, not even after the row with the highest one was deleted, because snapshots, the change log and
 requests of other processes may still refer to it. SQLite reuses ids unless the table has AUTOINCREMENT. PostgreSQL does
 not, nor do MySQL and MariaDB; old versions of these restarted the counter with the server, but they lack the collation
-that `sql.collation` requires.
+that `sql.migrate.set_exact_collation` requires.
 """
 
 from __future__ import annotations

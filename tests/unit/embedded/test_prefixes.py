@@ -5,7 +5,7 @@ from ipaddress import ip_network
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kilonova.embedded.network import prefixes
+from kilonova.embedded.network import subnet_pools
 
 CIDRS = st.lists(
     st.builds(
@@ -23,5 +23,5 @@ def expand(cidrs):
 
 @given(CIDRS, CIDRS)
 def test_subtraction_and_overlap_are_those_of_sets(first, second):
-    assert expand(prefixes.subtract(first, second)) == expand(first) - expand(second)
-    assert prefixes.overlap(first, second) == bool(expand(first) & expand(second))
+    assert expand(subnet_pools.subtract_prefixes(first, second)) == expand(first) - expand(second)
+    assert subnet_pools.prefixes_overlap(first, second) == bool(expand(first) & expand(second))
