@@ -53,6 +53,11 @@ def trees() -> dict[str, ast.Module]:
     return {name: ast.parse(text) for name, text in sources().items()}
 
 
+@cache
+def list_nodes(tree: ast.Module) -> list[ast.AST]:
+    return list(ast.walk(tree))
+
+
 def product() -> Iterator[tuple[str, ast.Module]]:
     """The modules of the package itself."""
     return ((name, tree) for name, tree in trees().items() if name.startswith("kilonova/"))
@@ -60,7 +65,7 @@ def product() -> Iterator[tuple[str, ast.Module]]:
 
 def imports(tree: ast.Module) -> Iterator[str]:
     """Every module that is imported anywhere in the file."""
-    for node in ast.walk(tree):
+    for node in list_nodes(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.level == 0:
@@ -85,7 +90,7 @@ def test_1_no_function_is_longer_than_sixty_lines() -> None:
     long = [
         f"{name}:{node.lineno} {node.name} has {length} lines"
         for name, tree in trees().items()
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
         and (length := (node.end_lineno or 0) - node.lineno + 1) > MAX_FUNCTION
     ]
@@ -116,7 +121,7 @@ def test_3_docstrings_start_with_a_summary_and_say_raises() -> None:
     violations = [
         f"{name}:{getattr(node, 'lineno', 1)}"
         for name, tree in product()
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
         and _BAD_DOCSTRING.search(ast.get_docstring(node) or "")
     ]
@@ -164,7 +169,7 @@ def test_6_time_and_chance_come_from_core() -> None:
         f"{name}:{node.lineno} {call}"
         for name, tree in product()
         if name not in ("kilonova/core/clock.py", "kilonova/core/ids.py", "kilonova/core/seeded_random.py")
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.Call) and (call := dotted(node.func))
         if call in CLOCK_AND_RANDOM_CALLS or call.startswith(("random.", "secrets."))
     ]
@@ -177,7 +182,7 @@ def test_6_threads_are_started_where_they_are_supervised() -> None:
         f"{name}:{node.lineno} {made}"
         for name, tree in product()
         if name != "kilonova/core/concurrency/threads.py"
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.Call | ast.ClassDef)
         for expression in ([node.func] if isinstance(node, ast.Call) else node.bases)
         if bare.search(made := dotted(expression))
@@ -191,7 +196,7 @@ def test_7_only_commands_print() -> None:
         f"{name}:{node.lineno}"
         for name, tree in product()
         if not name.startswith("kilonova/cmd/")
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.Call) and dotted(node.func) == "print"
     ]
     assert violations == []
@@ -276,7 +281,7 @@ def test_16_only_the_web_framework_compares_versions() -> None:
         f"{name}:{node.lineno}"
         for name, tree in product()
         if not name.startswith("kilonova/http/")
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.Compare) and compares_versions(node)
     }
     assert sorted(found) == [], (
@@ -288,7 +293,7 @@ def test_24_no_test_module_is_imported_by_another_file() -> None:
     violations = [
         f"{name}:{node.lineno}"
         for name, tree in trees().items()
-        for node in ast.walk(tree)
+        for node in list_nodes(tree)
         if isinstance(node, ast.Import | ast.ImportFrom)
         for alias in node.names
         if re.search(r"\btests\.(\w+\.)*test_", f"{getattr(node, 'module', '')}.{alias.name}")

@@ -62,17 +62,72 @@ def test_deprecated(module): warnings.warn_explicit("old", DeprecationWarning, "
 @pytest.mark.background_errors
 def test_on_purpose(): in_pool(lambda: 1 / 0)
 """
+STEPPED_SAMPLES = """
+import logging, os, socket, subprocess, threading, time
+import pytest
+from kilonova.core import clock
+from kilonova.core.concurrency import runtime
+from tests.support.waiting import is_stepping, settle
+
+def test_thread(): threading.Thread(target=int).start()
+def test_process(): subprocess.run("true")
+def test_shell(): os.system("true")
+def test_socket(): socket.socket().close()
+def test_sleep(): time.sleep(0.001)
+def test_wait(): threading.Event().wait(0.001)
+
+@pytest.fixture
+def opened(): socket.socket().close()
+def test_fixture(opened): pass
+
+def test_caught():
+    with pytest.raises(BaseException): time.sleep(0.001)
+
+def test_logged():
+    logging.setLogRecordFactory(logging.LogRecord)
+    runtime.start("sample", lambda: logging.getLogger("kilonova.sample").error("failed", exc_info=KeyError()))
+    settle()
+
+def test_clock(): clock.sleep(86400)
+
+@pytest.mark.slow
+def test_slow(): time.sleep(0.001)
+
+@pytest.fixture(scope="module")
+def stepping(): return is_stepping()
+
+@pytest.mark.also_with_threads
+def test_both(stepping, variant): assert stepping == is_stepping() == (variant == "stepped")
+"""
+
+
+@pytest.fixture
+def run_samples(pytester, monkeypatch):
+    """A function that runs tests with some of our plugins, and returns the names of those that fail and that pass."""
+    monkeypatch.setenv("KILONOVA_TEST_NO_SKIPS", "1")
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+
+    def run(samples, plugins, *options):
+        options += tuple(f"-ptests.support.{name}" for name in plugins)
+        options += ("-c", ROOT / "pyproject.toml", "--rootdir", pytester.path, "-rA")
+        result = pytester.runpytest_subprocess(*options, pytester.makepyfile(test_samples=samples))
+        outcomes = re.findall(r"^(PASSED|FAILED|ERROR) \S+::test_(\S+)", result.stdout.str(), re.MULTILINE)
+        failed = {name for outcome, name in outcomes if outcome != "PASSED"}
+        return failed, {name for _, name in outcomes} - failed
+
+    return run
 
 
 @pytest.mark.integration
-def test_the_first_tier_fails_for_timeouts_skips_and_exceptions_in_threads(pytester, monkeypatch):
-    monkeypatch.setenv("KILONOVA_TEST_NO_SKIPS", "1")
-    monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    plugins = ("-p", "tests.support.tiers", "-p", "tests.support.background_errors")
-    options = ("-c", ROOT / "pyproject.toml", "--rootdir", pytester.path, "--tier", "fast", "-rA")
-    result = pytester.runpytest_subprocess(*plugins, *options, pytester.makepyfile(test_samples=SAMPLES))
-    outcomes = re.findall(r"^(PASSED|FAILED|ERROR) \S+::test_(\S+)", result.stdout.str(), re.MULTILINE)
-    failed = {name for outcome, name in outcomes if outcome != "PASSED"}
+def test_a_stepped_test_fails_for_threads_processes_sockets_and_sleeps(run_samples):
+    failed, passed = run_samples(STEPPED_SAMPLES, ("tiers", "stepping", "first_tier", "background_errors"))
+    assert failed == {"thread", "process", "shell", "socket", "sleep", "wait", "fixture", "caught", "logged", "slow"}
+    assert passed == {"clock", "both[stepped]", "both[threads]"}
+
+
+@pytest.mark.integration
+def test_a_test_fails_for_timeouts_skips_and_exceptions_in_threads(run_samples):
+    failed, passed = run_samples(SAMPLES, ("tiers", "background_errors"), "--tier", "fast")
     assert failed == {
         "hangs",
         "skips",
@@ -82,7 +137,7 @@ def test_the_first_tier_fails_for_timeouts_skips_and_exceptions_in_threads(pytes
         "logged",
         "deprecated[kilonova.sample]",
     }
-    assert {name for _, name in outcomes} - failed == {"plain", "kinds[sqlite]", "on_purpose", "deprecated[library]"}
+    assert passed == {"plain", "kinds[sqlite]", "on_purpose", "deprecated[library]"}
 
 
 @pytest.mark.parametrize(
