@@ -53,6 +53,7 @@ def test_an_operation_asks_for_the_rules_of_its_row(
         for role in ("member", "admin"):
             if op.action and op.also:  # a server that is busy with an earlier action is refused before the last rule
                 things.renew(EXAMPLES, "server")
+                things.renew(EXAMPLES, "busy server")
             things.request(EXAMPLES, op, line, role)
     declared = {rule for rule in (op.policy, *op.also) if rule}
     assert declared - ELSEWHERE.keys() <= asked[format_operation_name(op)] <= declared
