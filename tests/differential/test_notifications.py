@@ -8,7 +8,7 @@ from tests.differential.known_notification_differences import KNOWN_IN_NOTIFICAT
 from tests.differential.recording import replay
 from tests.differential.suites import get_cases
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 
 def test_the_differences_are_those_listed(cloud_databases, tmp_path):

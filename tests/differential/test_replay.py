@@ -7,7 +7,7 @@ from tests.differential.known_differences import KNOWN, find_unlisted
 from tests.differential.recording import replay
 from tests.differential.suites import RESPONSE_SUITES, get_cases
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 SAMPLE = ("protocol", "aliases-and-removed", "keys-and-groups")
 """The suites that every change must pass. The others are in the full tier."""

@@ -51,7 +51,7 @@ def pytest_itemcollected(item):
     """Move slow tests to the second tier, except for a sample. They stay stepped, unless they need more than time."""
     if item.config.getoption("--tier") == ["fast"] and item.config.args_source == item.config.ArgsSource.ARGS:
         return  # `make test ARGS=PATH` runs all stepped tests of that path
-    slow = item.get_closest_marker("slow")
+    slow = min(item.iter_markers("slow"), key=lambda mark: "sample" in mark.kwargs, default=None)
     if slow and not any(map(item.get_closest_marker, ("integration", "full"))) and not _ON_SERVER.search(item.name):
         number = next(_case_numbers[id(slow)])
         if "sample" not in slow.kwargs or number % slow.kwargs["sample"]:

@@ -32,7 +32,7 @@ def nothing(alive: dict[str, Server]) -> None:
     assert alive == {}
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_some_of_a_batch_deleted_at_any_moment_do_not_disturb_the_others(cloud: Cloud) -> None:
     def expect(alive: dict[str, Server]) -> None:
         assert len(alive) in (1, 2)

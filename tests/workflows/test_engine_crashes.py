@@ -31,17 +31,17 @@ def test_a_workflow_killed_at_any_point_of_success_is_done_afterwards(
     assert assert_survives_crashes(stage, tmp_path, same_id=ids) > 10 * len(ids)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_killed_at_any_point_while_it_goes_to_another_host_it_is_done_there(tmp_path: Path) -> None:
     assert_survives_crashes(toy_setup(("host-1", "host-2"), bad=["host-1"], ends=["done"]), tmp_path)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_killed_at_any_point_of_a_failure_with_no_host_left_nothing_remains(tmp_path: Path) -> None:
     assert_survives_crashes(toy_setup(("host-1",), bad=["host-1"], ends=["undone"]), tmp_path)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["schedule", "claim", "network", "spawn", "plugged"])
 def test_killed_at_any_point_while_a_step_fails_nothing_remains(tmp_path: Path, step: str) -> None:
     assert_survives_crashes(toy_setup(ends=["undone"]), tmp_path, fail=step, same_id=(True,))

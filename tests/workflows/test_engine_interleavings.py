@@ -17,20 +17,18 @@ from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.db.queries.workflows import journal_statements
 from kilonova.workflows.engine.context import NullRecorder
-from kilonova.workflows.engine.engine import Engine
 from tests.support.clock import AdjustableClock
 from tests.workflows.harness import (
     Crash,
     Faults,
     ManualPool,
     ManualTimers,
-    _ConductorStub,
     expire_leases,
     live_rows,
 )
 from tests.workflows.toy_cloud import CELL, SERVER, begin, check_end, kept_events, make_toy_context, toy
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 LEASE = 15.0
 SUBJECTS = {f"w{n}": f"{n}" * 8 + SERVER[8:] for n in range(1, 4)}
@@ -43,9 +41,9 @@ class Process:
 
     def __init__(self, api: Any, me: str, jumping: AdjustableClock) -> None:
         self.me, self.pool, self.timers = me, ManualPool(), ManualTimers(jumping)
-        self.engine = Engine(api, [toy()], NullRecorder(), me=me, pool=self.pool, timers=self.timers)
-        handlers = Conductor.handlers(_ConductorStub(self.engine))  # type: ignore[arg-type]
-        self.stop = api.bus.serve("conductor", handlers, address=me)
+        conductor = Conductor(api, [toy()], NullRecorder(), me=me, pool=self.pool, timers=self.timers)
+        self.engine = conductor.engine
+        self.stop = api.bus.serve("conductor", conductor.handlers(), address=me)
 
 
 class Interleavings(RuleBasedStateMachine):

@@ -28,7 +28,7 @@ def cases(stories, *, fast=(), sampled=None):
         [
             *(pytest.param(scenario, 1, id=f"{scenario.name}-one") for scenario in fast),
             *(
-                pytest.param(scenario, SAMPLE, id=f"{scenario.name}-sample", marks=pytest.mark.integration)
+                pytest.param(scenario, SAMPLE, id=f"{scenario.name}-sample", marks=pytest.mark.slow)
                 for scenario in sampled
             ),
             *(pytest.param(scenario, None, id=f"{scenario.name}-all", marks=pytest.mark.full) for scenario in stories),

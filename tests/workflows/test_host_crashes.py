@@ -15,7 +15,7 @@ from tests.workflows.scenarios import run_with_kills
 HOST = "sim-0001"
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [True, False], ids=["joins", "leaves"])
 def test_an_aggregate_membership_change_reaches_placement_after_any_kill(cloud: Cloud, joins: bool) -> None:
     made = aggregates.create(cloud.api, "some", None)

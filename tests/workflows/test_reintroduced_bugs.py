@@ -25,7 +25,7 @@ from tests.workflows.fault_injection import DELETE, disturb, overrides_of
 from tests.workflows.scenario_runner import ScenarioRunner
 from tests.workflows.workflow_scenarios import BY_NAME, list_missing_scenarios
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 
 def test_an_undo_that_forgets_the_allocation(runner: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -114,7 +114,7 @@ class SimulatedDriver:
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
         self.look_each = POLL_INTERVAL
         self._closing = threading.Event()
-        self._watcher: PeriodicTasks | None = None
+        self._watchers: list[PeriodicTasks] = []
 
     def capabilities(self) -> frozenset[str]:
         return list_capabilities(
@@ -127,8 +127,8 @@ class SimulatedDriver:
 
     def close(self) -> None:
         self._closing.set()
-        if self._watcher is not None:
-            self._watcher.stop(5)
+        for watcher in self._watchers:
+            watcher.stop(5)
         self._consoles.close()
         self._store.close()
 
@@ -448,8 +448,8 @@ class SimulatedDriver:
 
     def watch(self, changed: Changed) -> None:
         task = Task("simulated-guests", self.look_each, partial(self._apply_incidents, changed), adaptive=True)
-        self._watcher = PeriodicTasks([task], log_failure)
-        self._watcher.start()
+        self._watchers.append(PeriodicTasks([task], log_failure))
+        self._watchers[-1].start()
 
     def _apply_incidents(self, changed: Changed) -> float:
         try:

@@ -28,7 +28,8 @@ def directory(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def cloud(directory: Path, bus: LocalBus, placement: Placement) -> Cloud:
+def cloud(directory: Path, bus: LocalBus, placement: Placement) -> Iterator[Cloud]:
     made = Cloud(directory, bus, placement)
     made.conduct()
-    return made
+    with made.drivers:
+        yield made

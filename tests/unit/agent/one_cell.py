@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +29,7 @@ class Cloud:
         self.directory, self.bus, self.placement = directory, bus, placement
         self.reported: list[str] = []
         self.messages: list[HostReports] = []
-        self.commands = 0
+        self.commands, self.drivers = 0, ExitStack()
         self.build()
 
     def build(self) -> None:
@@ -54,6 +55,7 @@ class Cloud:
 
     def agent(self, count: int = 3, settings: AgentSettings = RARELY) -> Agent:
         driver = SimulatedDriver(str(self.directory / "guests.db"), hosts=count)
+        self.drivers.callback(driver.close)
         return Agent("a1", self.bus, driver, self.placement, settings, self.directory)
 
     def node(self, host: str = "sim-0001") -> compute_nodes.ComputeNode:

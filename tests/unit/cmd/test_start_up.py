@@ -14,7 +14,7 @@ from kilonova.core.concurrency import periodic
 from kilonova.cmd.main import script
 from kilonova.all_in_one import assembly
 assembly._READY_TIMEOUT = 3600
-periodic.PeriodicTasks.run_due = lambda self, thread: 1 / (thread != "agent-timetable")
+periodic.PeriodicTasks.run_due = lambda self, thread: 1 / 0 if thread == "agent-timetable" else None
 script()
 """
 

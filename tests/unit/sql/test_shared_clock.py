@@ -28,6 +28,12 @@ def database(tmp_path: Path) -> Iterator[Database]:
     made.dispose()
 
 
+def skewed(seconds: float) -> AdjustableClock:
+    wrong = AdjustableClock(running=True)
+    wrong.start += timedelta(seconds=seconds)
+    return wrong
+
+
 @contextmanager
 def on_a_host(wrong: AdjustableClock, database: Database) -> Iterator[SharedClock]:
     before = clock.install(wrong)
@@ -49,7 +55,7 @@ def error() -> float:
 def test_a_wrong_clock_is_said_once_and_does_not_count(
     database: Database, caplog: pytest.LogCaptureFixture, seconds: int
 ) -> None:
-    with on_a_host(AdjustableClock(seconds=seconds, running=True), database) as shared:
+    with on_a_host(skewed(seconds), database) as shared:
         shared.synchronize()
         assert error() < 1
     lines = [record.getMessage() for record in caplog.records]
@@ -59,20 +65,20 @@ def test_a_wrong_clock_is_said_once_and_does_not_count(
 
 
 def test_a_right_clock_is_not_mentioned(database: Database, caplog: pytest.LogCaptureFixture) -> None:
-    with on_a_host(AdjustableClock(seconds=0, running=True), database):
+    with on_a_host(skewed(0), database):
         assert error() < 1
     assert not caplog.records
 
 
 def test_a_clock_that_is_set_while_the_process_runs_changes_nothing(database: Database) -> None:
-    wrong = AdjustableClock(seconds=0, running=True)
+    wrong = skewed(0)
     with on_a_host(wrong, database):
         wrong.start += timedelta(hours=1)
         assert error() < 1
 
 
 def test_an_unreachable_database_leaves_the_time_as_it_was(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    with on_a_host(AdjustableClock(seconds=60, running=True), database) as shared:
+    with on_a_host(skewed(60), database) as shared:
 
         def away() -> None:
             raise sa.exc.OperationalError("SELECT", {}, Exception("gone"))

@@ -37,6 +37,7 @@ def test_a_database_that_is_named_is_there_and_the_others_are_files(tmp_path: Pa
     }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("group", ["api_database", "database", "placement_database", "embedded"])
 def test_a_database_that_does_not_answer_is_one_sentence_without_its_password(tmp_path: Path, group: str) -> None:
     config = f"[{group}]\nconnection = postgresql://u:secret@127.0.0.1:1/d\n"

@@ -9,6 +9,7 @@ import pytest
 
 from kilonova.bus import calls, guest_commands
 from kilonova.bus.guest import GuestSpec
+from kilonova.conductor.service import Conductor
 from kilonova.core.errors import TryAgain
 from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.engine import Database
@@ -21,7 +22,6 @@ from tests.workflows.harness import (
     Faults,
     ManualPool,
     ManualTimers,
-    _ConductorStub,
     expire_leases,
     jumping_clock,
 )
@@ -40,10 +40,11 @@ class ConductorPair:
     def open(self, *workflows: Workflow, names: str = "ab") -> None:
         for me in names:
             self.pools[me] = ManualPool()
-            self.engines[me] = Engine(
+            conductor = Conductor(
                 self.api, workflows, NullRecorder(), me=me, pool=self.pools[me], timers=ManualTimers(self.clock)
             )
-            self.api.bus.serve("conductor", _handlers(self.engines[me]), address=me)
+            conductor.serve(self.api.bus)
+            self.engines[me] = conductor.engine
             self.engines[me].recover()
 
     def begin(self, me: str, id_: str = "w1", name: str = "w") -> None:
@@ -64,12 +65,6 @@ class ConductorPair:
 
     def expire(self) -> None:
         expire_leases(*self.api.database(CELL))
-
-
-def _handlers(engine: Engine) -> dict[str, Any]:
-    from kilonova.conductor.service import Conductor
-
-    return Conductor.handlers(_ConductorStub(engine))  # type: ignore[arg-type]
 
 
 @pytest.fixture

@@ -253,7 +253,7 @@ def test_a_delete_during_an_outage_ends_in_error_and_succeeds_on_retry(cloud: Cl
 # -- killed anywhere ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_a_delete_killed_anywhere_deletes_the_devices(cloud: Cloud) -> None:
     made: list[str] = []
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from contextlib import nullcontext
 from typing import Any
@@ -15,6 +14,8 @@ from kilonova.compute.crash_safe_call import RequestHoldTimeout
 from kilonova.compute.servers.storage.volume_attachments import AttachInvalid, DetachInvalid
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.errors import KilonovaError
+from tests.support.stepping import get_stepper
+from tests.support.waiting import advance
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable
 from tests.workflows.scenarios import (
@@ -60,7 +61,6 @@ def test_when_the_volume_service_does_not_answer_nothing_changes(
     assert len(assert_stable(cloud, kept_volumes=cloud.own_volumes)[server].attachments) == (ask is detach)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("stalls", [False, True], ids=["lives", "stalls"])
 def test_a_request_keeps_its_workflow_as_long_as_it_renews_its_hold(
     cloud: Cloud, disk: str, stalls: bool, monkeypatch: pytest.MonkeyPatch
@@ -71,7 +71,9 @@ def test_a_request_keeps_its_workflow_as_long_as_it_renews_its_hold(
     create, taken = type(cloud.volumes).create_attachment, []
 
     def slow(volumes: Any, *args: Any, **more: Any) -> Any:
-        time.sleep(2.3)
+        for _ in range(23):
+            get_stepper().clock.seconds += 0.1  # the database's clock
+            advance(0.1)
         taken.append(cloud.process.conductor.engine.poll())  # type: ignore[union-attr]
         cloud.process.pool.run()
         return create(volumes, *args, **more)

@@ -73,7 +73,7 @@ def test_a_paused_drain_starts_no_move_and_a_cancelled_one_finishes_those_under_
     assert_stable(cloud)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_a_drain_waits_for_a_busy_server_and_for_one_that_is_on_its_way_there(cloud: Cloud) -> None:
     (busy,), (coming,) = on_host(cloud), on_host(cloud, host=OTHER)
     instant, cloud.driver._migrations._link = cloud.driver._migrations._link, ENDLESS

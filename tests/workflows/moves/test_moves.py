@@ -248,7 +248,7 @@ def test_a_server_in_the_wrong_cell_keeps_its_guest_and_changes_its_cell(cloud: 
     assert servers.get_tags(cloud.files["cell1"], [server]) == {server: ["red"]}
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(runner: ScenarioRunner) -> None:
     scenario, refused = BY_NAME["change-cell"], []
 

@@ -83,7 +83,7 @@ def consistent(cloud: Cloud) -> dict[str, Server]:
     return assert_stable(cloud, kept_volumes=cloud.own_volumes, guestless=lost)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "names", [*(pytest.param((name,), marks=pytest.mark.full) for name in FILES), FILES[:4], FILES[3:]], ids="+".join
 )
