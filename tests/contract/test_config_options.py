@@ -14,6 +14,7 @@ from kilonova.conf import load
 from kilonova.conf.nova_options import GENERATED
 from kilonova.http.policy import Rule, load_compute_rules
 
+pytestmark = pytest.mark.slow(sample=5)
 HERE = Path(__file__).parent
 
 # Kilonova's own default, and why. This list may only shrink.

@@ -15,6 +15,7 @@ from kilonova.http.operation import AnyOp
 from kilonova.http.policy import load_compute_rules
 from kilonova.http.versions import Version, at, parse
 
+pytestmark = pytest.mark.slow(sample=5)
 HERE = Path(__file__).parent
 ENTRIES: list[dict[str, Any]] = json.loads((HERE / "operations.json").read_text())
 DEVIATIONS: list[dict[str, Any]] = json.loads((HERE / "deviations.json").read_text())

@@ -27,6 +27,7 @@ from kilonova.sql.engine import Database
 from tests.contract.action_table import ACTIONS, TASKS, VM_STATES, ActionExpectation
 from tests.unit.db.sample_rows import server
 
+pytestmark = pytest.mark.slow(sample=5)
 API: Any = SimpleNamespace()
 MEMBER, ADMIN = Context(overwrite=False), Context(is_admin=True, overwrite=False)
 OWN_WORK = {

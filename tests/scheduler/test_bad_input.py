@@ -25,7 +25,7 @@ from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.fake_cloud import Cloud, build_request_spec
 from tests.scheduler.in_process_placement import add_host, own_placement
 
-pytestmark = pytest.mark.slow(sample=3)
+pytestmark = pytest.mark.slow(sample=6)
 CONTEXT = Context(overwrite=False)
 
 

@@ -24,6 +24,7 @@ from kilonova.scheduler.plugins import Filter
 from tests.scheduler.destinations import ask, scheduler
 from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec, recent_traces
 
+pytestmark = pytest.mark.slow(sample=2)
 CONTEXT = Context(overwrite=False)
 
 

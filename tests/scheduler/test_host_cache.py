@@ -14,6 +14,8 @@ from kilonova.db.queries import host_states as queries
 from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_CLAIM_TTL, HostCache
 from tests.scheduler.fake_cloud import CELL, SMALL, Cloud
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def load_cache(cloud: Cloud) -> HostCache:
     store = HostCache(cloud)

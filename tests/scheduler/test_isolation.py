@@ -21,6 +21,7 @@ from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.fake_cloud import Cloud
 
+pytestmark = pytest.mark.slow(sample=2)
 SUBJECTS = ("match", "other", "none")
 MINE, THEIRS, NOBODYS = "m" * 32, "o" * 32, "n" * 32
 PROJECTS = dict(zip(SUBJECTS, (MINE, THEIRS, NOBODYS), strict=True))

@@ -25,7 +25,7 @@ from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, Provider, build_reque
 from tests.scheduler.no_valid_host import no_valid_host
 from tests.sql_statements import recorded
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 
 
 def test_a_server_gets_a_claimed_host_and_alternates(cloud: Cloud) -> None:

@@ -15,6 +15,8 @@ from tools.interfaces.compare import describe_imported, find_breaks
 from tools.interfaces.describe import describe_others, parameters, python_entries
 from tools.released import RELEASES, export, release_names
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def record(release):
     return json.loads((RELEASES / release / "interfaces.json").read_text())

@@ -55,7 +55,7 @@ def test_undisturbed(runner, scenario):
     assert bool(told.server) == scenario.has_server
 
 
-@pytest.mark.slow(sample=10)
+@pytest.mark.slow(sample=25)
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
 def test_killed_anywhere(runner, scenario, most):
     assert fault_injection.kill(runner, scenario, most=most) > 0
@@ -91,7 +91,7 @@ def test_overridden_anywhere(runner, scenario, most):
         assert disturb(runner, scenario, other, most) > 0
 
 
-@pytest.mark.slow(sample=10)
+@pytest.mark.slow(sample=25)
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW, sampled=OTHERS)
 def test_failing_at_each_step(runner, scenario, most):
     assert fault_injection.fail(runner, scenario, most) >= min(2, most or 2)

@@ -15,6 +15,7 @@ from tests.workflows.scenarios import boot
 from tests.workflows.server_faults import fault
 from tests.workflows.stored_passwords import finish, stored
 
+pytestmark = pytest.mark.slow(sample=2)
 PASSWORD = "opensesame"
 
 

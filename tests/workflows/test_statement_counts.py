@@ -25,7 +25,7 @@ from tests.workflows.scenario_runner import ScenarioRunner
 from tests.workflows.scenarios import boot
 from tests.workflows.workflow_scenarios import SCENARIOS, Scenario
 
-pytestmark = pytest.mark.slow(sample=20)
+pytestmark = pytest.mark.slow(sample=40)
 BARE: Final = Scenario(
     "a server without a port",
     states.ACTIVE,

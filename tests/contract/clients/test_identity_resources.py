@@ -5,6 +5,7 @@ import pytest
 from kilonova.core import ids
 from tests.contract.clients.cases import ABSENT, fields
 
+pytestmark = pytest.mark.slow(sample=2)
 PASSWORD = "contract-password"
 ENFORCES = {"OpenStack-Identity-Access-Rules": "1.0"}
 

@@ -9,6 +9,7 @@ from kilonova.core import ids
 from tests.contract.clients.cases import ABSENT, covers, fields, refusal
 from tests.contract.clients.network_resources import default_networks, make, make_subnet, networks
 
+pytestmark = pytest.mark.slow(sample=2)
 HOST, OTHER_HOST = "host1", "host2"
 BINDING = ("binding:host_id", "binding:profile", "binding:vif_type", "binding:vif_details")
 

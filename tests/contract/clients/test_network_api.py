@@ -8,6 +8,7 @@ import pytest
 from tests.contract.clients.cases import ABSENT, fields
 from tests.contract.clients.neutron_api import open_accounts
 
+pytestmark = pytest.mark.slow(sample=2)
 EXTERNAL = "access_as_external"
 
 

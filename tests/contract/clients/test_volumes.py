@@ -15,6 +15,7 @@ from kilonova.core import ids
 from tests.contract.clients.cases import ABSENT, covers, fields, refusal
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
 BUSY = ("creating", "downloading", "deleting", "extending")
 
 

@@ -12,8 +12,9 @@ from kilonova.http.operation import AnyOp, Request
 from tests.contract.roles.compute_examples import EXAMPLES
 from tests.contract.roles.examples import ExampleRunner, format_operation_name
 from tests.contract.roles.tables import table
+from tests.support.resources import boot
 
-pytestmark = pytest.mark.slow(sample=3)
+pytestmark = pytest.mark.slow(sample=6)
 ELSEWHERE: Final = {
     "os_compute_api:servers:show:host_status:unknown-only": "needs a host whose state is unknown",
     "os_compute_api:os-migrations:index:host": "needs a migration",
@@ -48,6 +49,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[str]]:
 def test_an_operation_asks_for_the_rules_of_its_row(
     things: ExampleRunner, asked: dict[str, set[str]], op: AnyOp
 ) -> None:
+    if op.path == "/servers/detail":  # some rules are checked only if there is a server
+        boot(things.accounts["member"])
     lines = [line.operation for line in table("compute").values() if line.row == format_operation_name(op)]
     for line in lines:
         for role in ("member", "admin"):

@@ -13,6 +13,8 @@ from tests.contract.roles.quota_sets import defaults, set_quotas
 from tests.contract.roles.services import ROWS, SERVICES
 from tests.contract.roles.tables import rows, table
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @dataclass(frozen=True)
 class Bound:

@@ -15,6 +15,7 @@ from tests.contract.roles.examples import ExampleRunner, format_operation_name
 from tests.contract.roles.services import NOT_SERVED, ROWS, SERVICES
 from tests.contract.roles.tables import ROLES, Line, rows, table
 
+pytestmark = pytest.mark.slow(sample=5)
 LINES = [line for service in SERVICES for line in table(service).values()]
 AWAITING: dict[str, set[str]] = {}
 """Answers that are still wrong, by line: they stand in awaiting.txt, which may only shrink."""

@@ -14,6 +14,7 @@ from tests.http.bad_input.request_bodies import FieldPath, iter_field_paths, wit
 from tests.http.bad_input.services import UNKNOWN, Case, cases
 from tests.support.compute_client import ComputeClient
 
+pytestmark = pytest.mark.slow(sample=5)
 LONE_SURROGATE = "\ud800"  # half of a character: no JSON text may hold it
 VALUES: tuple[Any, ...] = (
     None, True, -1, 10**40, 1.5, "", "x" * 70_000, "a\0b", LONE_SURROGATE, [], {}, [None], {"x": None},

@@ -9,7 +9,7 @@ from tests.http.bad_input.services import BY_NAME, TARGETS, UNKNOWN, Target
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot_bare, delete
 
-pytestmark = pytest.mark.slow(sample=5)
+pytestmark = pytest.mark.slow(sample=10)
 POSTED = LISTS | {"scheduler": "/simulate"}
 """A path of each service that takes a POST."""
 

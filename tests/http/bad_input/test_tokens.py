@@ -12,6 +12,8 @@ from tests.http.bad_input.services import TARGETS, Target
 from tests.support.compute_client import BASE, ComputeClient, login
 from tests.support.resources import boot_bare, create_user
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def path_for_demo(target: Target) -> str:
     """Return a path of the service that a project member may read."""

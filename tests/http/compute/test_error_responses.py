@@ -26,6 +26,7 @@ from tests.support.resources import (
 )
 from tests.unit.db.sample_rows import server as stored_server
 
+pytestmark = pytest.mark.slow(sample=2)
 Row = dict[str, Any]
 
 UNKNOWN = "0e4f9a52-7b3c-4f0e-8a11-5d2f9c7b6a10"

@@ -16,6 +16,7 @@ from tests.http.bad_input.request_bodies import build_minimal_value
 from tests.http.bad_input.services import BY_NAME, Case
 from tests.support.compute_client import ComputeClient
 
+pytestmark = pytest.mark.slow(sample=5)
 EVERY = [parse(text) for text in VERSIONS.lines]
 ELSEWHERE = {
     "/os-aggregates/{id}": "ids are numbers",

@@ -16,6 +16,7 @@ from tests.support.compute_client import BASE, ComputeClient
 from tests.support.resources import delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
 LEGACY = "/compute/v2"
 UNKNOWN = "no-such-member"
 

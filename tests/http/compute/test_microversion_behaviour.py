@@ -11,7 +11,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import VOLUME, boot_bare, delete
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 
 
 @pytest.fixture(scope="module")

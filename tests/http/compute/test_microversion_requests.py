@@ -13,6 +13,7 @@ from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import parse, span
 from tests.support.compute_client import ComputeClient
 
+pytestmark = pytest.mark.slow(sample=2)
 EVERY: Final = list(VERSIONS.lines)
 NOBODY: Final = "f2a49c1e-5d1f-4a4e-9a3c-3d5a4b1f0c11"
 _SERVER: Final = f"/servers/{NOBODY}"

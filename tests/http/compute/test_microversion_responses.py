@@ -15,6 +15,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import NETWORK, VOLUME, boot_bare, delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
 EVERY: Final = list(VERSIONS.lines)
 TYPED: Final = ("id", "swap", "cpu_info")
 """Keys whose values have another type from some version on."""

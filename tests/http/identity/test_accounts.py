@@ -13,7 +13,7 @@ from kilonova.embedded.identity.tables import USERS
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.identity.client import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, id_of, login, password_login
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/v3", 200), ("/v3/", 200)])

@@ -14,7 +14,7 @@ from kilonova.embedded.identity.model import Identity, IdentitySettings, Revocat
 from kilonova.embedded.identity.tables import TOKENS
 from tests.http.identity.client import PASSWORD, IdentityClient, id_of, login, password_login
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 TOKENS_PATH = "/v3/auth/tokens"
 
 

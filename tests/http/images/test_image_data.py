@@ -24,6 +24,8 @@ from kilonova.embedded.images.tables import IMAGES
 from kilonova.sql.engine import Database
 from tests.http.images.client import ChunkedBody, ImageClient
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.mark.parametrize("chunked", [False, True])
 def test_a_download_returns_the_uploaded_bytes(demo: ImageClient, chunked: bool) -> None:

@@ -12,7 +12,7 @@ from kilonova.embedded.images.app import NOT_SERVED
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.images.client import V20, V21, ImageClient
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/versions", 200)])

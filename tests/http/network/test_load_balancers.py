@@ -11,6 +11,7 @@ from kilonova.embedded.network.tables import METADATA
 from tests.databases import KINDS
 from tests.support.api_client import ApiClient, call_wsgi
 
+pytestmark = pytest.mark.slow(sample=2)
 UNKNOWN = "0b6c6a8e-1111-4222-8333-444444444444"
 MONITOR = {"type": "HTTP", "delay": 5, "timeout": 2, "max_retries": 3}
 POOL = {"protocol": "HTTP", "lb_algorithm": "ROUND_ROBIN"}

@@ -11,6 +11,8 @@ import pytest
 from kilonova.embedded.network.app import NOT_SERVED
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def test_a_project_has_exactly_one_usable_network_from_the_start(demo: Any, other: Any) -> None:
     for client in (demo, other):

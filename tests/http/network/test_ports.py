@@ -11,6 +11,7 @@ from tests.http.network.conftest import get_error
 from tests.support.concurrency import run_threads
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
 BOUND = {"project_id": "pdemo", "device_id": SERVER, "device_owner": "compute:nova", "binding__host_id": "h"}
 

@@ -9,6 +9,7 @@ import pytest
 
 from tests.http.network.conftest import get_error
 
+pytestmark = pytest.mark.slow(sample=2)
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
 
 

@@ -10,6 +10,8 @@ import pytest
 from kilonova.core import clock, ids
 from tests.http.placement.conftest import PlacementClient, allocation
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def test_a_consumer_is_created_updated_and_deleted(client: PlacementClient) -> None:
     host, consumer = client.provider("host", VCPU=8, MEMORY_MB=1024), ids.new_uuid()

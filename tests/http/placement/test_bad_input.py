@@ -14,7 +14,7 @@ import pytest
 from kilonova.core import ids
 from tests.http.placement.conftest import PlacementClient, allocation
 
-pytestmark = pytest.mark.slow(sample=3)
+pytestmark = pytest.mark.slow(sample=6)
 UUID = "0000000a-0000-4000-8000-000000000000"
 CANDIDATES, PROVIDERS = "/allocation_candidates?resources=VCPU:1&", "/resource_providers?"
 NO_UUIDS = (

@@ -13,6 +13,7 @@ from kilonova.placement.candidates import search
 from kilonova.placement.placement_context import PlacementSettings
 from tests.http.placement.conftest import PlacementClient
 
+pytestmark = pytest.mark.slow(sample=2)
 PATH = "/allocation_candidates?resources=VCPU:2"
 WHOLE = {"allocation_requests", "provider_summaries"}
 

@@ -7,7 +7,7 @@ import pytest
 from kilonova.core import ids
 from tests.http.placement.conftest import PlacementClient
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 AGG = "11111111-1111-4111-8111-111111111111"
 
 

@@ -15,6 +15,7 @@ from kilonova.placement.versions import LINES, VERSIONS
 from tests.http.placement.conftest import PlacementClient
 from tests.unit.http.schema_references import references
 
+pytestmark = pytest.mark.slow(sample=2)
 MILESTONES = ("1.0", "1.10", "1.20", "1.28", "1.38", "1.39")
 
 

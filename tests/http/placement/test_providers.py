@@ -7,7 +7,7 @@ import pytest
 from kilonova.core import ids
 from tests.http.placement.conftest import PlacementClient
 
-pytestmark = pytest.mark.slow(sample=3)
+pytestmark = pytest.mark.slow(sample=6)
 AGG_1, AGG_2 = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"
 
 

@@ -13,6 +13,8 @@ from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from kilonova.embedded.volumes.app import NOT_SERVED
 from tests.http.volumes.conftest import IMAGE
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def test_a_create_answers_creating_and_the_volume_is_available_at_once(demo: Any) -> None:
     made = demo.make(name="v", metadata={"a": "b"})

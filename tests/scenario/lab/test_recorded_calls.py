@@ -18,6 +18,7 @@ from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import IDENTITY, NETWORK, act, boot, delete, image
 
+pytestmark = pytest.mark.slow(sample=2)
 SECRET = "c2VjcmV0IQ=="
 Output = pytest.CaptureFixture[str]
 

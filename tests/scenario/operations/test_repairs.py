@@ -14,6 +14,8 @@ from tests.support.compute_client import BASE
 from tests.support.resources import IDENTITY, VOLUME, attach_volume, boot, image, volume, wait_for_status
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture
 def here(tmp_path, monkeypatch):

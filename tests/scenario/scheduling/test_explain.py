@@ -17,7 +17,7 @@ from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import BASE
 from tests.support.resources import boot, create, delete, flavor, wait_for_status
 
-pytestmark = pytest.mark.slow(sample=4)
+pytestmark = pytest.mark.slow(sample=8)
 __all__ = ["command"]  # fixtures
 
 CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb = 4096\nvcpus = 4\n"

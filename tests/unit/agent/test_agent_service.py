@@ -24,6 +24,8 @@ from tests.support.waiting import TIMEOUT, wait_until
 from tests.unit.agent.fakes import Placement, spawn, ticket
 from tests.unit.agent.one_cell import RARELY, Cloud, beat
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture
 def agent(cloud: Cloud) -> Iterator[Agent]:

@@ -25,6 +25,8 @@ from kilonova.operate.doctor.report import Report, run_check
 from kilonova.sql.engine import Database
 from tests.support.doctor import assert_named, doctor
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture(scope="module")
 def state(tmp_path_factory):

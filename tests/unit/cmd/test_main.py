@@ -8,6 +8,8 @@ import pytest
 
 from kilonova.cmd.main import COMMANDS, main
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.mark.integration
 def test_help_names_every_command_and_imports_none(capsys: pytest.CaptureFixture[str]) -> None:

@@ -12,6 +12,8 @@ from kilonova.conf.load import APPLICATIONS, COMPUTE, ConfigError, load
 from kilonova.conf.nova_options import GENERATED
 from kilonova.virt.libvirt.privileged import as_root
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def conf_file(tmp_path: Path, text: str, name: str = "kilonova.conf") -> Path:
     path = tmp_path / name

@@ -15,7 +15,7 @@ from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import KEYS, PROCESSES
 from kilonova.wsgi.lazy_application import LazyApplication
 
-pytestmark = pytest.mark.slow(sample=5)
+pytestmark = pytest.mark.slow(sample=10)
 LIBVIRT = "[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver\n"
 INSTALLERS = Path(__file__).with_name("installers")
 

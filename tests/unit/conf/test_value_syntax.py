@@ -20,7 +20,7 @@ from kilonova.conf.value_syntax import SYNTAXES, find_syntax
 from kilonova.virt.host import HostState
 from kilonova.virt.simulated.hardware import Hardware, build_cells
 
-pytestmark = pytest.mark.slow(sample=7)
+pytestmark = pytest.mark.slow(sample=14)
 NUMA = "\n[simulated]\nnuma_cells = 1\nhugepages = 2048:512\npci_devices = gpu:1"
 LIBVIRT = "\n[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver"
 PAGES = "[DEFAULT]\nreserved_huge_pages = "

@@ -12,6 +12,7 @@ from kilonova.core.numa.cpus import CpuSetInvalid, format_mask, list_cpus, parse
 from kilonova.core.numa.guest_topology import TopologyInvalid, build_guest_topology, parse_page_size
 from kilonova.core.numa.topology import ANY, LARGE, SMALL, GuestTopology
 
+pytestmark = pytest.mark.slow(sample=2)
 Words = dict[str, str]
 
 

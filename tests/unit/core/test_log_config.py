@@ -12,6 +12,7 @@ from kilonova.conf.load import load
 from kilonova.core import log, log_config
 from kilonova.core.log_config import LoggingConfigInvalid, check_file
 
+pytestmark = pytest.mark.slow(sample=2)
 FOR_NOVA = """[loggers]
 keys = root, nova
 [handlers]

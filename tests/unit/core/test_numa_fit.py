@@ -25,7 +25,7 @@ from kilonova.core.numa.topology import (
     Pages,
 )
 
-pytestmark = pytest.mark.slow(sample=4)
+pytestmark = pytest.mark.slow(sample=8)
 MIB = 1024
 
 

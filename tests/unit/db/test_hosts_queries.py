@@ -160,6 +160,7 @@ def test_a_lookup_that_overlaps_a_restart_of_the_agent_is_not_cached(cell: Datab
     assert [directory.find_agent("h1").epoch for _ in range(2)] == [1, 2]
 
 
+@pytest.mark.integration
 def test_the_directory_finds_agents_while_another_cell_is_down(cell: Database) -> None:
     down = Database("postgresql://nobody@127.0.0.1:1/none")
     directory = hosts.AgentDirectory(lambda: (down, cell), 60)

@@ -12,6 +12,8 @@ from kilonova.http.auth import CACHE_SECONDS, IDENTITY_HEADERS, Auth, TokenCache
 from kilonova.http.transport import WsgiTransport
 from tests.unit.http.fake_keystone import CREDENTIALS, Keystone, token
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def ask(auth: Auth, method: str = "GET", /, **headers: str) -> dict[str, Any]:
     """The identity headers of a request after authentication; `refused` when there was a refusal."""

@@ -16,6 +16,8 @@ from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse
 from tests.http.bad_input.request_bodies import iter_field_paths, with_value
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def schemas() -> list[tuple[str, dict[str, Any]]]:
     """Every different body of the Compute API, with the row and version it is of."""

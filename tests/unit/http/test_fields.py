@@ -14,6 +14,7 @@ from kilonova.http.operation import AnyOp
 from kilonova.http.validate import BodyInvalid, BodyReader, QueryInvalid, QueryReader
 from kilonova.http.versions import Since, at, parse
 
+pytestmark = pytest.mark.slow(sample=2)
 UUID = "00000000-0000-4000-8000-000000000000"
 
 

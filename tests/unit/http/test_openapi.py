@@ -22,6 +22,7 @@ from kilonova.http.versions import at, format_version, parse
 from tests.http.bad_input.request_bodies import build_minimal_value, iter_field_paths, with_value
 from tests.unit.http.schema_references import references
 
+pytestmark = pytest.mark.slow(sample=5)
 NEWEST = VERSIONS.maximum
 DOCUMENT: dict[str, Any] = json.loads(build_openapi_document())
 SERVED = [op for op in OPS if NEWEST in op.range]

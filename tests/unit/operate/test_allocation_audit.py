@@ -22,7 +22,7 @@ from kilonova.placement.app import make_app
 from kilonova.sql.engine import Database
 from tests.databases import create_sqlite
 
-pytestmark = pytest.mark.slow(sample=2)
+pytestmark = pytest.mark.slow(sample=4)
 SMALL = EmbeddedFlavor("small", 2, 512, 10, 0, 0, ())
 FITS = {"VCPU": 2, "MEMORY_MB": 512, "DISK_GB": 10}
 LONG_AGO = clock.utcnow() - timedelta(days=1)

@@ -15,6 +15,8 @@ from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.host_states import aggregate, request, state
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def passes(
     name: str, host: dict[str, Any] | None = None, metadata: tuple[dict[str, str], ...] = (), **asked: Any

@@ -32,6 +32,7 @@ from kilonova.virt.simulated.settings import Delays, SimulatedSettings, Sizes, g
 from kilonova.virt.simulated.store import GuestStore, Incident
 from tests.unit.virt.guest_specs import guest
 
+pytestmark = pytest.mark.slow(sample=2)
 HOST = "sim-0001"
 VIF = Vif("port-1", "fa:16:3e:00:00:01", fixed_ips=(FixedIp("10.0.0.7"),))
 

@@ -24,6 +24,8 @@ from tests.workflows.scenarios import (
     detach,
 )
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 def test_a_refusal_of_the_volume_service_is_answered_and_leaves_nothing(cloud: Cloud, disk: str) -> None:
     first, second = booted(cloud, 2)

@@ -23,6 +23,7 @@ from tests.support.resources import (
     wait_for_volume_status,
 )
 
+pytestmark = pytest.mark.slow(sample=2)
 GIB, MIB = 1024**3, 1024**2
 
 

@@ -18,6 +18,8 @@ from tests.support.compute_client import BASE, ComputeClient
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.mark.parametrize(
     ("protocol", "console_type", "begin"),

@@ -14,6 +14,7 @@ from kilonova.sql.engine import Database
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import IMAGE, VOLUME, act, boot_bare, delete, image, upload_image, volume, wait_for_status
 
+pytestmark = pytest.mark.slow(sample=2)
 WORDS = "hw_disk_bus is 'virtio-scsi'; it must be one of virtio, scsi"
 
 

@@ -13,6 +13,8 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import NETWORK, boot_bare, delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture(scope="module")
 def private(demo: ComputeClient) -> str:

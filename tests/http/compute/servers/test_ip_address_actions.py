@@ -12,6 +12,8 @@ from kilonova.conductor.reconcilers import network_cache
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import NETWORK, boot_bare, delete
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture(scope="module")
 def old(demo: ComputeClient) -> ComputeClient:

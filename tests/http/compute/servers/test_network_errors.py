@@ -12,6 +12,8 @@ from tests.http.compute.interfaces import attach
 from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import IDENTITY, NETWORK, boot_bare, build_server_body, create_user, delete
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture
 def member(admin: ComputeClient, transport: WsgiTransport) -> Iterator[ComputeClient]:

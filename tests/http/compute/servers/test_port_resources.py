@@ -13,6 +13,7 @@ from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow(sample=2)
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"
 ALL = 10_000_000
 """Total bandwidth of a host, in kbit/s."""

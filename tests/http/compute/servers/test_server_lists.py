@@ -10,6 +10,8 @@ from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import NETWORK, boot_bare, delete
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture(scope="module")
 def fixed(demo: ComputeClient) -> Iterator[dict[str, str]]:

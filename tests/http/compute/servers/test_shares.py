@@ -16,6 +16,8 @@ from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
 from tests.workflows.fake_manila import Manila, share
 
+pytestmark = pytest.mark.slow(sample=2)
+
 
 @pytest.fixture(scope="module")
 def manila() -> Manila:

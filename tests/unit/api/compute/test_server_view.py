@@ -12,6 +12,7 @@ from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.versions import parse, span
 from kilonova.http.views import ABSENT
 
+pytestmark = pytest.mark.slow(sample=5)
 SHAPES = ("show", "detail", "update", "rebuild")
 ATTRIBUTES = "os_compute_api:os-extended-server-attributes"
 

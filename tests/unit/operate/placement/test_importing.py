@@ -20,7 +20,7 @@ from kilonova.sql.engine import Database
 from tests.unit.operate.placement.source_database import MOMENT, SourceDatabase
 from tests.unit.placement.store.conftest import Store
 
-pytestmark = pytest.mark.slow(sample=3)
+pytestmark = pytest.mark.slow(sample=6)
 AGGREGATE = "aaaaaaaa-0000-4000-8000-000000000000"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import sqlalchemy as sa
 
 from kilonova.core import ids
@@ -48,6 +49,7 @@ def test_a_provider_without_a_root_is_a_failure(store: Store) -> None:
     assert by_name(store.database)["Roots"].result is Result.FAILURE
 
 
+@pytest.mark.integration
 def test_checks_end_with_the_one_that_the_others_need(tmp_path: Path) -> None:
     empty = Database(f"sqlite:///{tmp_path}/empty.db")
     found = run_checks(empty, INCOMPLETE.project_id)

@@ -26,6 +26,7 @@ from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.unit.virt.libvirt.sample_domains import CELLS, HOST, ROOT, SETTINGS, domain, values
 
+pytestmark = pytest.mark.slow(sample=2)
 NO_SPICE = replace(HOST, settings=replace(SETTINGS, spice_enabled=False))
 
 

@@ -32,6 +32,7 @@ from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.unit.virt.libvirt.sample_domains import CONFIG, HOST, ROOT, SETTINGS, domain, guest
 
+pytestmark = pytest.mark.slow(sample=5)
 Words = dict[str, str]
 
 
