@@ -2,8 +2,8 @@
 
 import json
 import logging
-import queue
 import time
+from collections import deque
 from contextlib import contextmanager
 from unittest import mock
 
@@ -48,10 +48,10 @@ class NovaLogs:
 class _Collector(logging.Handler):
     def __init__(self):
         super().__init__()
-        self.messages = queue.SimpleQueue()
+        self.messages = deque()
 
     def emit(self, record):
-        self.messages.put(json.loads(record.getMessage()))
+        self.messages.append(json.loads(record.getMessage()))
 
 
 @contextmanager
@@ -64,7 +64,7 @@ def collect_from_kilonova():
         wait_until(lambda: not live_rows(engine._api) and not engine.live)  # the engine hears of new rows later
         sender.send(_MARKER, dict, "test", versioned=True)
         found = []
-        while (message := collector.messages.get(timeout=60))["event_type"] != _MARKER:
+        while (message := wait_until(lambda: collector.messages).popleft())["event_type"] != _MARKER:
             found.append(message)
         return found
 

@@ -253,6 +253,7 @@ def test_a_command_that_waits_and_comes_again_under_a_newer_epoch_is_done(
     assert [(r.ticket.step, r.ticket.epoch) for r in desk.reports][1] == ("behind", 2)
 
 
+@pytest.mark.integration
 def test_a_command_that_meets_a_locked_or_full_disk_is_done_later_and_those_behind_it_after_it(
     desk: DispatchHarness,
 ) -> None:

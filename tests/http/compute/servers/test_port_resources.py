@@ -21,7 +21,7 @@ ALL = 10_000_000
 MakePort = Callable[[int], str]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", autouse=True)
 def network(admin: ComputeClient) -> Iterator[str]:
     """A network that every project may use, on a physical network of its own."""
     flat = {"provider:network_type": "flat", "provider:physical_network": "data", "shared": True}
