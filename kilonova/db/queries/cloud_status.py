@@ -117,7 +117,8 @@ def _build_queries(dialect: str, tables: JournalTables) -> _JournalQueries:
     w, c = tables.workflows.c, tables.conductors.c
     has_lease = c.lease_until >= Database.clock(dialect)
     owned = tables.workflows.outerjoin(tables.conductors, sa.and_(c.id == w.owner, has_lease))
-    waits = (w.state.in_((*LIVE, HELD)), sa.or_(w.state == "parked", c.id.is_(None)))
+    retries = w.epoch > 2  # during an outage, the engine claims a running workflow again for each try
+    waits = (w.state.in_((*LIVE, HELD)), sa.or_(w.state == "parked", retries, c.id.is_(None)))
     return _JournalQueries(
         counts=sa.select(w.name, w.state, sa.func.count(), sa.func.min(w.created_at))
         .where(w.state.in_((*LIVE, HELD, "undone", "failed")))

@@ -300,7 +300,7 @@ class Engine:
             # It is unknown whether the last commit succeeded. A new claim raises the epoch, which tells the steps to
             # look for their earlier work.
             entry.run, entry.epoch, entry.stale = None, None, True
-            transient_cause = to_try_again(error)
+            entry.outage = transient_cause = to_try_again(error)
             wait = min(4.0 if transient_cause else 60.0, 0.25 * 2.0 ** min(entry.failures, 10))
             LOG.warning(
                 "workflow %s: trying again in %.1f s: %s",

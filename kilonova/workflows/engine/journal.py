@@ -88,7 +88,9 @@ def claim(
         if row is None or run is None:
             return None
         checkpoint, writes = (
-            begin(run) if run.checkpoint.fresh else (state_machine.adopt(run.plan, run.checkpoint, now_ms()), ())
+            begin(run)
+            if run.checkpoint.fresh
+            else (state_machine.adopt(run.plan, run.checkpoint, now_ms(), entry.outage), ())
         )
         run.checkpoint = checkpoint
         epoch = journal.take_ownership(
@@ -97,6 +99,7 @@ def claim(
         entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
         for write in writes:
             _execute(write, connection)
+    entry.outage = None
     return run
 
 

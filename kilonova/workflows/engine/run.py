@@ -44,6 +44,7 @@ class Entry:
     busy: a thread is advancing it.
     signalled: it was woken while busy, so it must run again.
     failures: the number of consecutive database or system errors.
+    outage: the transient error after which it is claimed again, for its timeline.
 
     Waiting.
     waits: the events that it waits for.
@@ -70,6 +71,7 @@ class Entry:
     inbox: list[DeliveredEvent] = field(default_factory=list)
     timer: Timer | None = None
     failures: int = 0
+    outage: Exception | None = None
     lapses: int = 0
     project: str = ""
     source: seeded_random.RandomSource | None = None

@@ -157,14 +157,17 @@ def start(checkpoint: Checkpoint, now: int) -> Checkpoint:
     return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
 
 
-def adopt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
+def adopt(plan: Plan, checkpoint: Checkpoint, now: int, outage: Exception | None = None) -> Checkpoint:
     """Return a workflow's progress (checkpoint) after a conductor has taken the workflow over.
 
     The current step's elapsed time is reset, because the workflow made no progress without an owner.
+    outage: the error after which the same conductor tries again.
     """
     log = checkpoint.log
-    if 0 <= checkpoint.step < len(plan.steps) and log.since <= now:
-        log = _append_period(log, build_period(log, plan.steps[checkpoint.step].name, "interrupted", now))
+    if (outage or 0 <= checkpoint.step < len(plan.steps)) and log.since <= now:
+        step = plan.steps[min(max(0, checkpoint.step), len(plan.steps) - 1)].name
+        failure = to_failure(outage, step) if outage else None
+        log = _append_period(log, build_period(log, step, "retried" if outage else "interrupted", now, failure))
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(log, since=now))
 
 

@@ -12,8 +12,9 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import deployment_status, state_dir
 from kilonova.core import ids
 from kilonova.db.cell_schema import compute_nodes, services
+from tests.scenario import lab_helpers
 from tests.scenario.scheduler_commands import SERVICE, command
-from tests.support.cloud import cloud_fixture
+from tests.support.cloud import cloud_fixture, start_cloud
 from tests.support.compute_client import BASE
 from tests.support.resources import PLACEMENT, act, boot, delete, wait_for_status
 from tests.support.waiting import wait_until
@@ -160,3 +161,14 @@ def test_an_invalid_timeout_is_refused(seconds, capsys):
     with pytest.raises(SystemExit):
         main(["status", f"--findings-timeout={seconds}"])
     assert "is not a number of seconds" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("code", [500, 503])
+def test_a_workflow_that_retries_is_a_problem_whatever_the_status_of_the_service(tmp_path, capsys, code):
+    with start_cloud(tmp_path / "state", listen=True) as cloud:
+        server = boot(cloud.demo)["id"]
+        lab_helpers.add_fault(cloud, "api-error", service="network", callers="services", status=code)
+        cloud.demo.ok("DELETE", f"/servers/{server}")
+        cloud.advance(42)
+        lab_helpers.command(cloud, "status")
+        assert "retrying" in capsys.readouterr().out
