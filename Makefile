@@ -102,7 +102,7 @@ lint: $(VENV)/.dev  ## Check style, types, imports, and the links of the manual
 
 find:  ## Find a word in code, tests and documents: make find q=word
 	@test -n "$(q)" || { echo 'Say what to look for: make find q=word' >&2; exit 1; }
-	@grep -rniI --color=auto --exclude='*.lock' --exclude-dir='.*' --exclude-dir=vendor -e '$(q)' . || { echo 'Nothing has "$(q)" in it.'; exit 1; }
+	@grep -rniI --color=auto --exclude='*.lock' --exclude-dir='.?*' --exclude-dir=build --exclude-dir=vendor -e '$(q)' . || { echo 'Nothing has "$(q)" in it.'; exit 1; }
 
 docs: $(VENV)/.dev  ## Generate docs/reference, and build the manual as a site in build/site
 	$(VENV)/bin/python -m tools.reference

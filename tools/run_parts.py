@@ -171,6 +171,7 @@ def main(words: Sequence[str] | None = None) -> int:
     if arguments.github:
         print(format_jobs(parts))
     elif arguments.list:
+        print(f"{'PART':<26}TIME  {'GROUPS':<15} CONTENTS")
         for part in parts:
             print(f"{part.name:<23}{part.minutes:>3} min  {' '.join(part.groups):<15} {part.about}")
     else:

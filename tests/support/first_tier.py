@@ -65,9 +65,10 @@ pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call
 
 def pytest_terminal_summary(terminalreporter, config):
     """Show where the first tier spends its time. Its tests never wait, so this is CPU time on an idle machine."""
-    if config.getoption("--tier") == ["fast"]:
+    if config.getoption("--tier") == ["fast"] and not config.option.collectonly:
         seconds = Counter()
         for report in itertools.chain(*terminalreporter.stats.values()):
             if isinstance(report, pytest.TestReport):
                 seconds[report.nodeid.removeprefix("tests/").partition("/")[0]] += report.duration
-        terminalreporter.line(", ".join(f"{folder} {spent:.0f} s" for folder, spent in seconds.most_common()))
+        text = ", ".join(f"{folder} {spent:.0f} s" for folder, spent in seconds.most_common())
+        terminalreporter.line(text or "A path does not exist, or has only tests of later tiers: see make list-parts.")

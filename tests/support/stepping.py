@@ -52,6 +52,8 @@ def pytest_itemcollected(item):
     if item.config.getoption("--tier") == ["fast"] and item.config.args_source == item.config.ArgsSource.ARGS:
         return  # `make test ARGS=PATH` runs all stepped tests of that path
     slow = min(item.iter_markers("slow"), key=lambda mark: "sample" in mark.kwargs, default=None)
+    if slow and (slow.args or slow.kwargs.keys() - {"sample"}):
+        raise pytest.UsageError(f"{item.nodeid}: write slow or slow(sample=N)")
     if slow and not any(map(item.get_closest_marker, ("integration", "full"))) and not _ON_SERVER.search(item.name):
         number = next(_case_numbers[id(slow)])
         if "sample" not in slow.kwargs or number % slow.kwargs["sample"]:

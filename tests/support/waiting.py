@@ -16,16 +16,19 @@ def is_stepping():
 
 def settle():
     """Run all pending background work of a stepped test, without letting time pass."""
+    assert is_stepping(), "A test with threads must use wait_until."
     runtime.get().settle()
 
 
 def advance(seconds):
     """Let time pass, with the timers and periodic tasks that become due. With threads, this sleeps."""
+    assert seconds >= 0, "Time cannot go back."
     (runtime.get().advance if is_stepping() else time.sleep)(seconds)
 
 
 def run(job):
     """Run a periodic task of a stepped test now, such as a reconciler, and the work that it causes."""
+    assert is_stepping(), "A test with threads must wait for the task."
     runtime.get().run(job)
 
 

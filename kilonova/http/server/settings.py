@@ -62,5 +62,6 @@ def create_tls_context(certificate: str, key: str | None) -> ssl.SSLContext:
         context.load_cert_chain(certificate, key)
     except OSError as error:  # also an ssl.SSLError
         files = f"{certificate} and {key}" if key else certificate
-        raise ConfigError(f"HTTPS cannot be served with {files}: {(error.strerror or str(error)).lower()}.") from error
+        cause = "no PEM certificate with its key" if isinstance(error, ssl.SSLError) else str(error.strerror).lower()
+        raise ConfigError(f"HTTPS cannot be served with {files}: {cause}.") from error
     return context

@@ -36,6 +36,8 @@ def test_names_that_are_like_each_other_are_different_names(api: Database) -> No
         with api.write() as connection:
             keypairs.insert(connection, row | {"name": name})
     assert sorted(row.name for row in keypairs.list_page(api, "u", 100)) == sorted(LIKE_EACH_OTHER)
+    first, *others = keypairs.list_page(api, "u", 100)
+    assert keypairs.list_page(api, "u", 100, first.name) == others
     found = [keypairs.get(api, "u", name) for name in LIKE_EACH_OTHER]
     assert [row and row.name for row in found] == LIKE_EACH_OTHER
     with api.write() as connection:
