@@ -7,6 +7,7 @@ As a pytest plugin, it appends the errors that Kilonova's code creates to the fi
 import argparse
 import os
 import sys
+from functools import wraps
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,7 @@ def pytest_runtestloop():
         return (yield)
     seen, plain = set(), KilonovaError.__init__
 
+    @wraps(plain)  # the check of released interfaces reads its code
     def recording(error, text=None, /, **details):
         frame = sys._getframe(1)
         while frame.f_code.co_name == "__init__" and frame.f_locals.get("self") is error:

@@ -95,7 +95,8 @@ def _members(cls: type) -> Entries:
         if base.__module__.startswith("kilonova."):
             names |= {*vars(base), *inspect.get_annotations(base)}
             if inspect.isfunction(init := vars(base).get("__init__")):
-                names |= {step.argval for step in dis.get_instructions(init) if step.opname == "STORE_ATTR"}
+                steps = dis.get_instructions(inspect.unwrap(init))
+                names |= {step.argval for step in steps if step.opname == "STORE_ATTR"}
     for name in sorted(name for name in names if not name.startswith("_") or name in _OPERATORS):
         member = getattr(cls, name, None)
         is_method = inspect.isfunction(member) or inspect.ismethod(member)
