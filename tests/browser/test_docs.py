@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from playwright.sync_api import Browser, Page, expect
 
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud
+from tests.browser.controls import assert_accessible
 from tests.browser.tabs import open_tab
 
 Screenshot = Callable[[Page, str], None]

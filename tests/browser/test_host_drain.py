@@ -9,9 +9,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser import busy_cloud
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud
-from tests.browser.controls import button, follow
+from tests.browser.controls import assert_accessible, button, follow
 from tests.browser.host_maintenance import MARKUP, add_servers, card, list_names, region, rows
 from tests.support.waiting import wait_until
 

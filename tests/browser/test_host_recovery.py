@@ -8,9 +8,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import SECONDS, Cloud, running
-from tests.browser.controls import button, fill, follow, submit_dialog
+from tests.browser.controls import assert_accessible, button, fill, follow, submit_dialog
 from tests.browser.host_maintenance import CONFIGURATION, MARKUP, add_fault, add_servers, card, list_names, region, rows
 from tests.support.waiting import wait_until
 

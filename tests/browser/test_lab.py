@@ -8,9 +8,8 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud, running
-from tests.browser.controls import button, fill, follow, submit_dialog
+from tests.browser.controls import assert_accessible, button, fill, follow, submit_dialog
 
 Screenshot = Callable[[Page, str], None]
 

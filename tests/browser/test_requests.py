@@ -9,9 +9,8 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud
-from tests.browser.controls import button, follow
+from tests.browser.controls import assert_accessible, button, follow
 
 Screenshot = Callable[[Page, str], None]
 

@@ -8,8 +8,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser import busy_cloud
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud, running
+from tests.browser.controls import assert_accessible
 
 Screenshot = Callable[[Page, str], None]
 

@@ -10,9 +10,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud
-from tests.browser.controls import button, choose_action, fill, follow, submit_dialog
+from tests.browser.controls import assert_accessible, button, choose_action, fill, follow, submit_dialog
 from tests.support.waiting import wait_until
 
 Screenshot = Callable[[Page, str], None]

@@ -8,9 +8,8 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from kilonova.webui import session_cookie
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud, running
-from tests.browser.controls import button, follow, switch_project
+from tests.browser.controls import assert_accessible, button, follow, switch_project
 from tests.browser.tabs import open_tab, sign_in, signed_in
 
 READABLE = "JSON.stringify([document.cookie, {...localStorage}, {...sessionStorage}, document.body.innerHTML])"

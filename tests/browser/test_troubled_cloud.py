@@ -10,9 +10,8 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.browser import troubled_cloud
-from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud, running
-from tests.browser.controls import button, follow, submit_dialog, switch_project
+from tests.browser.controls import assert_accessible, button, follow, submit_dialog, switch_project
 from tests.browser.tabs import open_tab, sign_in, signed_in
 from tests.browser.troubled_cloud import DOWN, DRAINED, MARKUP
 

@@ -6,9 +6,8 @@ import pytest
 from websockets.sync.client import connect
 
 from tests.deploy.users_and_invariants import DeploymentUsers
-from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
-from tests.support.resources import boot, delete
+from tests.support.resources import boot, delete, open_console, token_of
 
 
 @pytest.mark.full

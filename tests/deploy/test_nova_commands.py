@@ -15,11 +15,10 @@ from kilonova.core import ids
 from tests.deploy.deployment import DATABASES, HOSTS, SMALL_POOL, Deployment, Ports, configuration, deployment_lock
 from tests.deploy.temporary_databases import databases
 from tests.deploy.users_and_invariants import DeploymentUsers, wait_until_consistent
-from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
 from tests.rabbitmq import virtual_host
 from tests.support.processes import ROOT, Process, assert_no_thread_crashed, command, end
-from tests.support.resources import PLACEMENT, VOLUME, boot, delete
+from tests.support.resources import PLACEMENT, VOLUME, boot, delete, open_console, token_of
 from tests.support.waiting import wait_until
 
 TEMPLATE = "{scheme}://{username}:{password}@{hostname}:{port}/{path}?{query}"

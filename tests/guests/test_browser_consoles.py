@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.guests.cloud import GuestCloud, wait_long
-from tests.http.compute.consoles import open_console
 from tests.suites.chromium import page
 from tests.suites.console_pages import PIXELS, STATUS, TERMINAL, shows
+from tests.support.resources import open_console
 
 
 @pytest.mark.full

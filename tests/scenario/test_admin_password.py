@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.scenario.password_search import find_files_containing
+from tests.support.cloud import find_files_containing
 from tests.support.cloud_process import NETWORKS, up
 from tests.support.resources import boot_bare, create, wait_for_status
 from tests.support.waiting import wait_until

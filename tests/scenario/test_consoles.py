@@ -11,14 +11,10 @@ import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import ClientConnection, connect
 
-from kilonova.all_in_one.up_process import all_in_one
-from kilonova.http.transport import WsgiTransport
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
-from tests.http.compute.consoles import open_console, token_of
-from tests.ports import free_port
-from tests.support.cloud import settings
-from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import boot, delete, wait_for_status
+from tests.support.cloud import start_cloud
+from tests.support.compute_client import ComputeClient
+from tests.support.resources import boot, delete, open_console, token_of, wait_for_status
 
 pytestmark = pytest.mark.integration
 CONFIG = """
@@ -31,12 +27,8 @@ allowed_origins = dashboard.example
 @pytest.fixture(scope="module")
 def demo(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ComputeClient]:
     """A member of a cloud that listens on its port."""
-    cloud = all_in_one(settings(tmp_path_factory.mktemp("cloud"), port=free_port(), config=CONFIG))
-    cloud.start()
-    try:
-        yield login(WsgiTransport(cloud.app), "demo", "demo")
-    finally:
-        cloud.stop()
+    with start_cloud(tmp_path_factory.mktemp("cloud"), listen=True, config=CONFIG) as cloud:
+        yield cloud.demo
 
 
 @pytest.fixture(scope="module")

@@ -9,10 +9,9 @@ from unittest import mock
 import pytest
 
 from kilonova.scheduler.service import Scheduler
-from tests.http.compute.action_results import wait_for_latest_action
 from tests.scenario.sent_notifications import CONFIG, sent
 from tests.support.cloud import start_cloud
-from tests.support.resources import act, boot, create, delete, wait_for_status
+from tests.support.resources import act, boot, create, delete, wait_for_latest_action, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=3)

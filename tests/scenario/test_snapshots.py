@@ -8,10 +8,18 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import IMAGE, VOLUME, act, boot_bare, upload_image, wait_for_status
+from tests.support.resources import (
+    IMAGE,
+    VOLUME,
+    act,
+    boot_bare,
+    console,
+    upload_image,
+    wait_for_latest_action,
+    wait_for_status,
+)
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=3)

@@ -8,8 +8,7 @@ import pytest
 from kilonova.core import clock
 from kilonova.embedded.identity import tokens
 from kilonova.workflows.steps import user_token
-from tests.scenario.password_search import find_files_containing
-from tests.support.cloud import start_cloud
+from tests.support.cloud import find_files_containing, start_cloud
 from tests.support.compute_client import login
 from tests.support.resources import IMAGE, act, boot, create, image, wait_for_status
 from tests.support.waiting import wait_until

@@ -20,9 +20,8 @@ from kilonova.db.queries import host_states
 from kilonova.scheduler import host_cache, host_selector
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
-from tests.scheduler.destinations import CONTEXT, ask, hosts, scheduler
+from tests.scheduler.destinations import CONTEXT, ask, hosts, no_valid_host, scheduler
 from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, Provider, build_request_spec, recent_traces
-from tests.scheduler.no_valid_host import no_valid_host
 from tests.sql_statements import recorded
 
 pytestmark = pytest.mark.slow(sample=4)

@@ -15,9 +15,9 @@ from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
+from tests.scheduler.destinations import no_valid_host
 from tests.scheduler.fake_cloud import Cloud, build_request_spec
 from tests.scheduler.in_process_placement import add_host, own_placement
-from tests.scheduler.no_valid_host import no_valid_host
 
 CONTEXT = Context(overwrite=False)
 

@@ -20,12 +20,13 @@ from tests.sim.cloud import COMMIT, CONDUCTORS, FaultRates, SimulatedCloud
 from tests.sim.hypervisors import EFFECT
 from tests.sim.thread_scheduler import Process, Worker
 from tests.workflows import move_requests
-from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.live_migration_scenarios import control_migration, migrate_live
 from tests.workflows.scenarios import (
     attach,
     attach_interface,
     boot,
+    create_backup,
+    create_image,
     detach,
     detach_interface,
     from_volume,

@@ -15,13 +15,12 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.font import GLYPHS
 from kilonova.virt.simulated.screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, LINES, WIDTH
-from tests.http.compute.consoles import open_console
 from tests.ports import free_port
 from tests.suites.chromium import Page, page
 from tests.suites.console_pages import PIXELS, SECONDS, STATUS, TERMINAL, shows
 from tests.support.cloud import settings
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import boot
+from tests.support.resources import boot, open_console
 from tests.support.waiting import wait_until
 
 REFUSED = "The console cannot be opened. Its address may have expired: get a new one."

@@ -207,3 +207,9 @@ def create_http_server(cloud: Cloud, settings: ServerSettings | None = None) -> 
     assert cloud.app is not None
     host, port = cloud.base_url.removeprefix("http://").split(":")
     return HttpServer(cloud.app, host, int(port), settings or ServerSettings(), mounted=cloud.mounted)
+
+
+def find_files_containing(state: Path, word: str) -> list[str]:
+    """Names of the files below a state directory that hold a word."""
+    files = [path for path in state.rglob("*") if path.is_file() and not path.is_symlink()]
+    return sorted(path.relative_to(state).as_posix() for path in files if word.encode() in path.read_bytes())

@@ -1,6 +1,7 @@
 """Requests that create, change, await and delete servers and other resources over HTTP."""
 
 from typing import Any
+from urllib.parse import parse_qs, urlsplit
 
 from tests.support.compute_client import BASE, PASSWORD, ComputeClient
 from tests.support.waiting import TIMEOUT, wait_until
@@ -162,3 +163,38 @@ def create_user(admin: ComputeClient, name: str, role: str = "member", project: 
     role_id = admin.get(f"/roles?name={role}", service=IDENTITY)["roles"][0]["id"]
     admin.ok("PUT", f"/projects/{project}/users/{user}/roles/{role_id}", service=IDENTITY)
     return user, project
+
+
+def console(client: ComputeClient, server: dict[str, Any]) -> str:
+    text: str = act(client, server, "os-getConsoleOutput", {}, 200)["output"]
+    return text
+
+
+def wait_for_latest_action(client: ComputeClient, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
+    """Wait for the latest instance action to finish; return its name and its (event, result) pairs."""
+
+    def found() -> tuple[str, list[tuple[str, str]]] | None:
+        path = f"/servers/{server['id']}/os-instance-actions"
+        last = client.at("2.58").get(path)["instanceActions"][0]
+        shown = client.at("2.58").get(f"{path}/{last['request_id']}")["instanceAction"]
+        events = [(event["event"], event["result"]) for event in shown["events"]]
+        return (last["action"], events) if events and all(result for _, result in events) else None
+
+    action: tuple[str, list[tuple[str, str]]] = wait_until(found)
+    return action
+
+
+def open_console(client: ComputeClient, server: dict[str, Any], protocol: str, console_type: str) -> str:
+    """Open a remote console and return its URL."""
+    body = {"remote_console": {"protocol": protocol, "type": console_type}}
+    found = client.at("latest").ok("POST", f"/servers/{server['id']}/remote-consoles", body, status=200)
+    assert found["remote_console"] | {"url": ""} == {"protocol": protocol, "type": console_type, "url": ""}
+    return str(found["remote_console"]["url"])
+
+
+def token_of(url: str) -> str:
+    """The token in the address of a console."""
+    arguments = parse_qs(urlsplit(url).query)
+    if "path" in arguments:
+        arguments = parse_qs(urlsplit(arguments["path"][0]).query)
+    return arguments["token"][0]

@@ -1,4 +1,4 @@
-"""Saves and restores the state of a test cloud in memory, so one prepared server serves hundreds of faults.
+"""Saves and restores the state of a test cloud, so one prepared server serves hundreds of faults.
 
 All databases are copied, including those of the agent and the hypervisors. A killed process leaves no other state, so
 restoring a checkpoint is equivalent to a kill at the moment it was saved.

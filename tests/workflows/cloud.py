@@ -57,10 +57,10 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
 from tests.support.clock import AdjustableClock
 from tests.support.stepper import Stepper
-from tests.workflows.fake_auth import SERVICE, wrap_with_fake_auth
 from tests.workflows.fake_cyborg import Cyborg
 from tests.workflows.fake_manila import Manila
 from tests.workflows.faulty_services import (
+    SERVICE,
     CloudSources,
     ComputeForVolumes,
     FaultyDriver,
@@ -68,6 +68,7 @@ from tests.workflows.faulty_services import (
     LossyBus,
     SlowNetwork,
     wrap_with_agent_kill,
+    wrap_with_fake_auth,
 )
 from tests.workflows.harness import (
     Change,

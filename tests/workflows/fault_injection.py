@@ -296,3 +296,14 @@ def _fail(
             _assert_allowed_failure_state(scenario, result)
     findings.report()
     return len(failures)
+
+
+def take_over_workflows(cloud: Cloud) -> None:
+    """Raise the epoch of all running workflows, as if another conductor had adopted and released them."""
+    for database, tables in cloud.databases():
+        with database.write() as connection:
+            connection.execute(
+                tables.workflows.update()
+                .where(tables.workflows.c.state == "running")
+                .values(owner=None, epoch=tables.workflows.c.epoch + 1)
+            )

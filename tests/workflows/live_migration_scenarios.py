@@ -1,4 +1,4 @@
-"""Test helpers that request live migrations and host drains."""
+"""Test helpers that request live migrations, host drains and recoveries."""
 
 from __future__ import annotations
 

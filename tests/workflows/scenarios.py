@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from kilonova.compute import assisted_snapshots, flavors, server_groups
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
-from kilonova.compute.servers import external_events
+from kilonova.compute.servers import external_events, snapshot
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.change_password import change as change_guest_password
 from kilonova.compute.servers.create import CreateRequest, create
@@ -18,11 +18,12 @@ from kilonova.compute.servers.network import interfaces
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
 from kilonova.compute.servers.rescue import rescue as start_rescue
 from kilonova.compute.servers.restore import restore as start_restore
-from kilonova.compute.servers.storage import shares, volume_attachments
+from kilonova.compute.servers.storage import shares, volume_attachments, volume_backed_snapshot
 from kilonova.core import ids
 from kilonova.core.context import Context, from_message, preserved
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server
+from kilonova.db.queries import servers
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
 from kilonova.workflows.engine.step import NOTHING, Done, Step
 from tests.workflows.cloud import Cloud
@@ -434,3 +435,29 @@ def skip_time(cloud: Cloud, seconds: float) -> None:
     """Move the clock at once, and do the work that is due then."""
     cloud.clock.seconds += seconds
     cloud.work()
+
+
+def fault(cloud: Cloud, uuid: str, cell: str = "cell1") -> str:
+    return str(servers.get_faults(cloud.files[cell], [uuid])[uuid].message)
+
+
+def change_network(cloud, **values):
+    (private,) = cloud.network.list_networks(name="private")
+    cloud.network._update("network", private["id"], values, {})
+    return private["id"]
+
+
+def create_image(cloud: Cloud, server: str) -> str:
+    """Ask for a snapshot."""
+    with preserved():
+        ctx = _request(cloud)
+        found = find(cloud.api, ctx, server)
+        take = volume_backed_snapshot.take if snapshot.is_volume_backed(cloud.api, found) else snapshot.take
+        take(cloud.api, ctx, found, "picture", {})
+    return server
+
+
+def create_backup(cloud: Cloud, server: str) -> str:
+    """Ask for a backup that replaces the one before."""
+    call_use_case(cloud, server, snapshot.back_up, "backup", {}, "daily", 1)
+    return server

@@ -13,8 +13,8 @@ from kilonova.db.queries import build_requests, servers
 from kilonova.workflows.create import boot as booting
 from kilonova.workflows.steps import disks, ports
 from tests.workflows.cloud import Cloud
+from tests.workflows.fault_injection import take_over_workflows
 from tests.workflows.invariants import assert_stable, get_live_servers
-from tests.workflows.lease_takeover import take_over_workflows
 from tests.workflows.scenarios import boot, delete_all_servers, from_volume, remove, run_scenario, volume
 
 pytestmark = pytest.mark.slow(sample=5)

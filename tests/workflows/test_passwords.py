@@ -11,8 +11,7 @@ from kilonova.compute.servers.password_encryption import PasswordsUnsupported
 from kilonova.core import ids, json
 from kilonova.db import api_schema
 from tests.workflows.cloud import KEY, Cloud
-from tests.workflows.scenarios import boot
-from tests.workflows.server_faults import fault
+from tests.workflows.scenarios import boot, fault
 from tests.workflows.stored_passwords import finish, stored
 
 pytestmark = pytest.mark.slow(sample=2)

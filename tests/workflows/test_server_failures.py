@@ -22,13 +22,13 @@ from tests.workflows.scenarios import (
     booted,
     delete_all_servers,
     delete_last_server,
+    fault,
     from_volume,
     port,
     remove,
     run_scenario,
     volume,
 )
-from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=20)
 EVERYWHERE = {f"sim-000{n}" for n in range(1, HOSTS + 1)}

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from kilonova.db.queries import servers
 from tests.workflows.cloud import Cloud
-from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.invariants import assert_stable, get_live_servers, snapshots
-from tests.workflows.scenarios import booted, delete_last_server
+from tests.workflows.scenarios import booted, create_backup, create_image, delete_last_server
 from tests.workflows.transport_faults import TransportFault
 
 

@@ -8,11 +8,18 @@ from kilonova.db import api_schema
 from kilonova.embedded.volumes.tables import volumes as volume_rows
 from tests.workflows import move_requests
 from tests.workflows.cloud import PROJECT, TOKEN
-from tests.workflows.image_requests import create_image
 from tests.workflows.invariants import assert_stable, snapshots, volumes
-from tests.workflows.network_changes import change_network
-from tests.workflows.scenarios import boot, booted, from_volume, rebuild, remove, run_with_kills
-from tests.workflows.server_faults import fault
+from tests.workflows.scenarios import (
+    boot,
+    booted,
+    change_network,
+    create_image,
+    fault,
+    from_volume,
+    rebuild,
+    remove,
+    run_with_kills,
+)
 from tests.workflows.stored_passwords import finish, stored
 from tests.workflows.workflow_scenarios import server_on_a_volume
 

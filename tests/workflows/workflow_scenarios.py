@@ -25,7 +25,6 @@ from tests.support.resources import root_volume
 from tests.workflows import live_migration_scenarios, move_requests, recovery_scenarios
 from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.fake_manila import share
-from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.scenarios import (
     add_accelerators,
     attach,
@@ -34,6 +33,8 @@ from tests.workflows.scenarios import (
     boot,
     booted,
     change_password,
+    create_backup,
+    create_image,
     detach,
     detach_interface,
     detach_share,

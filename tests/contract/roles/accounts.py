@@ -1,8 +1,9 @@
-"""One account for each role of the tables, in a whole cloud."""
+"""One account for each role of the tables, in a whole cloud, and their quotas."""
 
 from __future__ import annotations
 
 from itertools import count
+from typing import Any
 
 from kilonova.clients.rest import Transport
 from tests.contract.roles.tables import ROLES
@@ -22,6 +23,13 @@ _LOGINS = {
     "service": ("glance", "service", SERVICE_PASSWORD),
     "admin": ("admin", "admin", PASSWORD),
 }
+# service: (where its quota sets are, the word around one, the path of the defaults behind a project)
+_SETS = {
+    "compute": ("/compute/v2.1/os-quota-sets", "quota_set", "/defaults"),
+    "network": ("/networking/v2.0/quotas", "quota", "/default"),
+    "volume": ("/volume/v3/os-quota-sets", "quota_set", "/defaults"),
+}
+_VERSION = {"OpenStack_API_Version": "compute 2.56"}  # the last that knows all quotas
 
 
 class Accounts:
@@ -42,3 +50,20 @@ class Accounts:
 
     def __getitem__(self, role: str) -> ComputeClient:
         return self.clients["member" if role == "asking" else role]
+
+
+def defaults(accounts: Accounts, service: str) -> dict[str, int]:
+    """The limits of a project that has none of its own; none for services without quota sets."""
+    if service not in _SETS:
+        return {}
+    path, word, end = _SETS[service]
+    found = accounts["admin"].get(f"{path}/{accounts['member'].project}{end}", service="", **_VERSION)[word]
+    return {name: limit for name, limit in found.items() if name != "id"}
+
+
+def set_quotas(accounts: Accounts, service: str, limit: int, *names: str, role: str = "member") -> None:
+    """Give the project of a role this limit for some quotas, or for all."""
+    path, word, _ = _SETS[service]
+    wanted: dict[str, Any] = dict.fromkeys(names or defaults(accounts, service), limit)
+    wanted |= {} if service == "network" else {"force": True}
+    accounts["admin"].ok("PUT", f"{path}/{accounts[role].project}", {word: wanted}, service="", status=200, **_VERSION)

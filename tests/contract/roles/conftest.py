@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.contract.roles.accounts import Accounts
+from tests.contract.roles.accounts import Accounts, set_quotas
 from tests.contract.roles.examples import ExampleRunner
-from tests.contract.roles.quota_sets import set_quotas
 from tests.support.cloud import start_cloud
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from tests.contract.roles.accounts import defaults, set_quotas
 from tests.contract.roles.examples import ExampleRunner, Examples
 from tests.contract.roles.over_limit_examples import BODIES, FULL, LISTS, OLD_VERSIONS, PATHS
-from tests.contract.roles.quota_sets import defaults, set_quotas
 from tests.contract.roles.services import ROWS, SERVICES
 from tests.contract.roles.tables import rows, table
 

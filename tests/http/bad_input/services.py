@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+import pytest
+
 from kilonova.api.compute import versions as compute
 from kilonova.api.scheduler import versions as scheduler
 from kilonova.embedded.volumes import app as volumes
@@ -17,6 +19,12 @@ from kilonova.placement import versions as placement
 from tests.support.compute_client import BASE, ComputeClient
 
 UNKNOWN = "00000000-0000-4000-8000-000000000000"
+LISTS = {
+    "compute": "/servers", "placement": "/resource_providers", "identity": "/v3/projects", "image": "/v2/images",
+    "network": "/v2.0/networks", "volume": "/v3/volumes", "scheduler": "/decisions",
+    "load-balancer": "/v2/lbaas/loadbalancers",
+}  # fmt: skip
+"""A path of each service that lists with GET."""
 
 
 @dataclass(frozen=True)
@@ -93,6 +101,7 @@ TARGETS = (
         _get_compute_error_message,
     ),
 )  # fmt: skip
+by_service = pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
 BY_NAME = {target.name: target for target in TARGETS}
 
 
@@ -131,3 +140,23 @@ def cases() -> Iterator[Case]:
                 known = version is None or parse(version) in op.range
                 if op.body is not None and known and op.method in ("POST", "PUT", "PATCH"):
                     yield Case(target, op, version)
+
+
+def send_request(
+    client: ComputeClient,
+    target: Target,
+    method: str,
+    path: str,
+    body: bytes | None = None,
+    token: str | None = None,
+    version: str | None = None,
+    **headers: str,
+) -> tuple[int, Any, dict[str, str]]:
+    """Send a request and return (status, JSON document or text, headers). An empty token sends no token."""
+    sent = target.headers(version or target.versions[-1])
+    sent |= {} if token == "" else {"X-Auth-Token": token or client.token}
+    sent |= {} if body is None else {"Content-Type": "application/json"}
+    sent |= {name.replace("_", "-"): value for name, value in headers.items()}
+    status, answered, data = client.transport.send(method, BASE + target.prefix + path, sent, body)
+    document = json.loads(data) if data and "json" in answered.get("content-type", "") else data.decode()
+    return status, document, answered

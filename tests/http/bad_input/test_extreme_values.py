@@ -22,9 +22,8 @@ from kilonova.http.versions import at, parse
 from kilonova.sql.connection import Connection
 from tests.databases import CLOUD_KINDS, CloudDatabases, DatabasePool
 from tests.http.bad_input.existing_resources import ExistingResources
-from tests.http.bad_input.list_requests import send_request
 from tests.http.bad_input.request_bodies import FieldPath, build_minimal_value, iter_field_paths, with_value
-from tests.http.bad_input.services import TARGETS, Case, Target
+from tests.http.bad_input.services import TARGETS, Case, Target, send_request
 from tests.support.cloud import RunningCloud, cloud_fixture
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)]

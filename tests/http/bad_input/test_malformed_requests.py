@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.http.bad_input.list_requests import LISTS, by_service, send_request
-from tests.http.bad_input.services import BY_NAME, TARGETS, UNKNOWN, Target
+from tests.http.bad_input.services import BY_NAME, LISTS, TARGETS, UNKNOWN, Target, by_service, send_request
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot_bare, delete
 

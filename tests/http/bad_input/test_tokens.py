@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.bad_input.list_requests import LISTS, by_service, send_request
-from tests.http.bad_input.services import TARGETS, Target
+from tests.http.bad_input.services import LISTS, TARGETS, Target, by_service, send_request
 from tests.support.compute_client import BASE, ComputeClient, login
 from tests.support.resources import boot_bare, create_user
 

@@ -8,8 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.http.bad_input.list_requests import send_request
-from tests.http.bad_input.services import BY_NAME
+from tests.http.bad_input.services import BY_NAME, send_request
 from tests.support.compute_client import ComputeClient
 
 

@@ -11,13 +11,11 @@ from typing import Any
 
 import pytest
 
-from kilonova.all_in_one.up_process import all_in_one
 from kilonova.cmd.main import main
 from kilonova.compute import cloud_overview
-from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys, service_reads, session_cookie, static_files
 from tests.support.api_client import Response
-from tests.support.cloud import settings, start_cloud
+from tests.support.cloud import start_cloud
 from tests.support.compute_client import BASE, PASSWORD, ComputeClient
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until
@@ -122,16 +120,9 @@ def test_an_old_key_is_refused(admin: ComputeClient, directory: Path) -> None:
 
 
 def test_a_cloud_that_others_can_reach_takes_no_keys(tmp_path: Path) -> None:
-    cloud = all_in_one(replace(settings(tmp_path), host="0.0.0.0"))
-    try:
-        assert (
-            sign_in(
-                ComputeClient(WsgiTransport(cloud.app), "", "", ""), "key", {"key": one_time_keys.issue(tmp_path)}
-            ).status
-            == 401
-        )
-    finally:
-        cloud.stop()
+    with start_cloud(tmp_path, host="0.0.0.0") as cloud:
+        nobody = ComputeClient(cloud.transport, "", "", "")
+        assert sign_in(nobody, "key", {"key": one_time_keys.issue(tmp_path)}).status == 401
 
 
 def test_the_command_says_that_no_cloud_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

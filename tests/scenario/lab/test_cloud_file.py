@@ -14,8 +14,7 @@ from kilonova.cmd.support.client_files import to_environment
 from kilonova.cmd.support.credentials import read_entry
 from kilonova.conf import cloud_file
 from kilonova.conf.cloud_file import CloudFileInvalid
-from tests.scenario.lab_clouds import LAB, lab_cloud, reset, restore, save
-from tests.scenario.lab_helpers import command
+from tests.scenario.lab_helpers import LAB, command, lab_cloud, reset, restore, save
 from tests.support.cloud import cloud_fixture, start_cloud
 from tests.support.cloud_process import CloudProcess, call
 from tests.support.cloud_process import login as log_in

@@ -15,7 +15,7 @@ import pytest
 
 from kilonova.all_in_one import lab_clouds
 from kilonova.all_in_one.up_process import CloudRouter
-from tests.scenario.lab_clouds import (
+from tests.scenario.lab_helpers import (
     LAB,
     LabCloudClients,
     lab_cloud,

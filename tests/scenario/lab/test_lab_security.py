@@ -18,8 +18,7 @@ import pytest
 
 from kilonova.core import json
 from kilonova.lab.snapshot_files import StateFiles
-from tests.scenario.lab_clouds import lab_cloud, reset, restore, save
-from tests.scenario.lab_helpers import LAB, command
+from tests.scenario.lab_helpers import LAB, command, lab_cloud, reset, restore, save
 from tests.support.cloud import RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import ComputeClient, login
 from tests.support.resources import IDENTITY, IMAGE, create_user

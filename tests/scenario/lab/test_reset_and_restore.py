@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.all_in_one import database_templates
-from tests.scenario.lab_clouds import LAB, lab_cloud, request_server, reset, restore, save, wait_for_builds
+from tests.scenario.lab_helpers import LAB, lab_cloud, request_server, reset, restore, save, wait_for_builds
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import login
 from tests.support.resources import IMAGE, VOLUME

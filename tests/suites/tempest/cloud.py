@@ -11,7 +11,7 @@ from kilonova.api.compute.versions import VERSIONS
 from kilonova.conf.load import load
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.versions import format_version
-from tests.http.compute.qos_policies import create_bandwidth_policy
+from tests.http.compute.interfaces import create_bandwidth_policy
 from tests.ports import free_port
 from tests.support.cloud import RunningCloud, create_http_server, start_cloud
 from tests.support.compute_client import PASSWORD, ComputeClient

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kilonova.all_in_one.up_process import all_in_one
 from kilonova.http.transport import WsgiTransport
-from tests.support.cloud import settings
+from tests.support.cloud import settings, start_cloud
 from tests.unit.core.metric_values import read_samples
 
 SERVICES = {
@@ -27,7 +27,5 @@ def test_an_all_in_one_cloud_counts_the_requests_of_every_service(tmp_path: Path
 
 
 def test_a_cloud_may_keep_its_metrics_to_itself(tmp_path: Path) -> None:
-    cloud = all_in_one(settings(tmp_path, config="[prometheus]\nenabled = false\n"))
-    status, _, _ = WsgiTransport(cloud.app).send("GET", "http://h/metrics", {}, None)
-    cloud.stop()
-    assert status == 404
+    with start_cloud(tmp_path, config="[prometheus]\nenabled = false\n") as cloud:
+        assert cloud.admin.status("GET", "/metrics", service="") == 404

@@ -23,20 +23,20 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.cloud import QUOTAS, Cloud
 from tests.workflows.fake_cyborg import ADDRESS
+from tests.workflows.fault_injection import take_over_workflows
 from tests.workflows.harness import Crash
 from tests.workflows.invariants import allocations, assert_stable, get_live_servers
-from tests.workflows.lease_takeover import take_over_workflows
 from tests.workflows.scenarios import (
     PROFILE,
     add_accelerators,
     boot,
     booted,
     delete_all_servers,
+    fault,
     remove,
     run_scenario,
     run_with_kills,
 )
-from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=7)
 

@@ -7,9 +7,17 @@ from kilonova.embedded.network import ports as embedded_ports
 from tests.workflows.invariants import assert_stable, get_live_servers, ports
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.move_requests import confirm, migrate
-from tests.workflows.network_changes import change_network
-from tests.workflows.scenarios import attach_interface, booted, detach_interface, port, rebuild, remove, request_action
-from tests.workflows.server_faults import fault
+from tests.workflows.scenarios import (
+    attach_interface,
+    booted,
+    change_network,
+    detach_interface,
+    fault,
+    port,
+    rebuild,
+    remove,
+    request_action,
+)
 
 pytestmark = pytest.mark.slow(sample=3)
 

@@ -26,11 +26,11 @@ from tests.workflows.scenario_runner import FaultPoints, _reconcile
 from tests.workflows.scenarios import (
     delete_last_server,
     detach_interface,
+    fault,
     from_volume,
     guaranteed_port,
     request_action,
 )
-from tests.workflows.server_faults import fault
 
 pytestmark = pytest.mark.slow(sample=10)
 

@@ -21,7 +21,6 @@ from kilonova.workflows import server_timeline
 from tests.workflows import move_requests
 from tests.workflows.cloud import Cloud
 from tests.workflows.fake_manila import share
-from tests.workflows.image_requests import create_image
 from tests.workflows.invariants import assert_stable, get_live_servers, guests, running_twice
 from tests.workflows.move_requests import after
 from tests.workflows.repairs import apply_findings
@@ -30,6 +29,7 @@ from tests.workflows.scenarios import (
     add_accelerators,
     attach_share,
     booted,
+    create_image,
     delete_last_server,
     request_action,
     server_group,

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import act, wait_for_status
+from tests.support.resources import act, console, wait_for_latest_action, wait_for_status
 
 
 def test_a_guest_gets_another_password(demo: ComputeClient, server: dict[str, Any]) -> None:

@@ -12,10 +12,9 @@ from kilonova.bus.consoles import ConsoleAddress
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.http.compute.consoles import open_console, token_of
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import BASE, ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, delete, open_console, token_of
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=2)

@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.interfaces import attach, detach
-from tests.http.compute.qos_policies import NET, PLACEMENT, create_bandwidth_policy
+from tests.http.compute.interfaces import NET, PLACEMENT, attach, create_bandwidth_policy, detach
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import boot_bare, delete
 from tests.support.waiting import wait_until

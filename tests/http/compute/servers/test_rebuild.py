@@ -9,9 +9,18 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import IMAGE, act, boot_bare, delete, root_volume, upload_image, wait_for_status
+from tests.support.resources import (
+    IMAGE,
+    act,
+    boot_bare,
+    console,
+    delete,
+    root_volume,
+    upload_image,
+    wait_for_latest_action,
+    wait_for_status,
+)
 
 pytestmark = pytest.mark.slow(sample=4)
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
