@@ -81,13 +81,11 @@ class DeploymentUsers:
 
     def servers(self) -> list[dict[str, Any]]:
         """All servers, in full."""
-        found: list[dict[str, Any]] = self.admin.get("/servers/detail?all_tenants=1&limit=1000")["servers"]
-        return found
+        return self.admin.get("/servers/detail?all_tenants=1&limit=1000")["servers"]
 
     def migrations(self, server: str) -> list[dict[str, Any]]:
         """The migrations of a server, newest first. A deleted server has none."""
-        found: list[dict[str, Any]] = self.admin.get(f"/os-migrations?instance_uuid={server}")["migrations"]
-        return found
+        return self.admin.get(f"/os-migrations?instance_uuid={server}")["migrations"]
 
     def _hosts(self) -> int:
         rows = self.admin.get("/os-services?binary=nova-compute")["services"]
@@ -235,8 +233,7 @@ def _disk(server: dict[str, Any]) -> dict[str, int]:
 
 
 def _volumes(server: dict[str, Any]) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = server["os-extended-volumes:volumes_attached"]
-    return found
+    return server["os-extended-volumes:volumes_attached"]
 
 
 def _difference(needed: Any, there: Any) -> dict[str, Any]:

@@ -142,8 +142,7 @@ class LiveMigrationRun:
         return self
 
     def look(self) -> Progress:
-        progress: Progress = call_with_retries(lambda: self.pair.driver.migrate(self.source, self.spec.uuid, self.plan))
-        return progress
+        return call_with_retries(lambda: self.pair.driver.migrate(self.source, self.spec.uuid, self.plan))
 
     def under_way(self) -> LiveMigrationRun:
         """Return when a part of the memory has been sent."""

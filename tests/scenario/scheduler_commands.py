@@ -44,5 +44,4 @@ def wait_for_decision(here: RunningCloud, reference: str, query: str = "") -> di
     """Wait until the scheduling decision for a reference is stored, and return it."""
     path = f"/decisions/{reference}{query}"
     wait_until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)
-    found: dict[str, Any] = here.admin.get(path, service=SERVICE)["decision"]
-    return found
+    return here.admin.get(path, service=SERVICE)["decision"]

@@ -28,8 +28,7 @@ def addresses(client: ComputeClient, server: str) -> dict[str, str]:
 def floating(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """A new floating IP."""
     body = {"floatingip": {"floating_network_id": network(client, "public")} | values}
-    made: dict[str, Any] = client.ok("POST", "/floatingips", body, service=NETWORK, status=201)["floatingip"]
-    return made
+    return client.ok("POST", "/floatingips", body, service=NETWORK, status=201)["floatingip"]
 
 
 @pytest.mark.also_with_threads

@@ -231,8 +231,7 @@ class FaultyTransport:
             raise found
         if found is not None:
             return found
-        answer: Answer = self._inner.send(method, url, headers, body)
-        return answer
+        return self._inner.send(method, url, headers, body)
 
 
 @pytest.fixture

@@ -53,8 +53,7 @@ class Page:
         while (answer := json.loads(self._connection.recv(timeout=30))).get("id") != number:
             continue  # an event
         assert "result" in answer, answer
-        result: dict[str, Any] = answer["result"]
-        return result
+        return answer["result"]
 
 
 @contextmanager

@@ -84,8 +84,7 @@ class _Provider:
     uuid: str
 
     def generation(self) -> int:
-        shown: int = self.stage.request("GET", f"/resource_providers/{self.uuid}")["generation"]
-        return shown
+        return self.stage.request("GET", f"/resource_providers/{self.uuid}")["generation"]
 
     def put(self, what: str, value: Any) -> None:
         body = {what: value, "resource_provider_generation": self.generation()}

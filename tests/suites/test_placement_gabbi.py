@@ -67,7 +67,7 @@ def _suite(file: Path, port: int, module: Any) -> unittest.TestSuite:
     for step in document["tests"]:
         if (file.stem, step["name"]) in NOT_APPLICABLE:
             step["xfail"] = True
-    made: unittest.TestSuite = suitemaker.test_suite_from_dict(
+    return suitemaker.test_suite_from_dict(
         unittest.TestLoader(),
         file.stem,
         document,
@@ -79,4 +79,3 @@ def _suite(file: Path, port: int, module: Any) -> unittest.TestSuite:
         handlers=[handler() for handler in handlers.RESPONSE_HANDLERS],
         test_loader_name=file.stem,
     )
-    return made

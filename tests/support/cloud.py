@@ -69,8 +69,7 @@ class RunningCloud:
 
     def allocations(self, consumer: str) -> dict[str, Any]:
         """Return a consumer's allocations, by resource provider."""
-        found: dict[str, Any] = self.placement(f"/allocations/{consumer}")["allocations"]
-        return found
+        return self.placement(f"/allocations/{consumer}")["allocations"]
 
     def used(self) -> dict[str, int]:
         """Return the total usage of all providers, by resource class."""

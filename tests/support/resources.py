@@ -166,8 +166,7 @@ def create_user(admin: ComputeClient, name: str, role: str = "member", project: 
 
 
 def console(client: ComputeClient, server: dict[str, Any]) -> str:
-    text: str = act(client, server, "os-getConsoleOutput", {}, 200)["output"]
-    return text
+    return act(client, server, "os-getConsoleOutput", {}, 200)["output"]
 
 
 def wait_for_latest_action(client: ComputeClient, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
@@ -180,8 +179,7 @@ def wait_for_latest_action(client: ComputeClient, server: dict[str, Any]) -> tup
         events = [(event["event"], event["result"]) for event in shown["events"]]
         return (last["action"], events) if events and all(result for _, result in events) else None
 
-    action: tuple[str, list[tuple[str, str]]] = wait_until(found)
-    return action
+    return wait_until(found)
 
 
 def open_console(client: ComputeClient, server: dict[str, Any], protocol: str, console_type: str) -> str:

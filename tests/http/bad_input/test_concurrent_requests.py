@@ -75,8 +75,7 @@ def wait_for_builds(client: ComputeClient) -> Counter[str]:
         found = Counter(server["status"] for server in client.get("/servers/detail")["servers"])
         return None if found["BUILD"] else found
 
-    result: Counter[str] = wait_until(look)
-    return result
+    return wait_until(look)
 
 
 @pytest.mark.usefixtures("nothing_left")

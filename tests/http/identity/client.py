@@ -31,8 +31,7 @@ class IdentityClient(ApiClient):
         """Create a resource of the given type and return it."""
         answer = self.request("POST", f"/v3/{noun}s", {noun: values})
         assert answer.status == 201, answer.body
-        made: dict[str, Any] = answer.body[noun]
-        return made
+        return answer.body[noun]
 
     def with_token(self, token: str) -> IdentityClient:
         return replace(self, token=token)

@@ -26,8 +26,7 @@ def subject(client: IdentityClient) -> dict[str, Any]:
     """Validate the client's own token and return its contents."""
     answer = validate(client, client.token)
     assert answer.status == 200
-    token: dict[str, Any] = answer.body["token"]
-    return token
+    return answer.body["token"]
 
 
 def test_a_project_token_names_user_project_roles_and_catalogue(nobody: IdentityClient) -> None:

@@ -63,8 +63,7 @@ class ImageClient(ApiClient):
         body = {"disk_format": "raw", "container_format": "bare", **values}
         answer = self.request("POST", "/v2/images", body)
         assert answer.status == 201, answer.body
-        made: dict[str, Any] = answer.body
-        return made
+        return answer.body
 
     def upload(self, image: str, data: Any, *, kind: str = BYTES, length: int | None = None) -> Response:
         return self.request("PUT", f"/v2/images/{image}/file", data, kind=kind, length=length)

@@ -56,8 +56,7 @@ class NetworkClient(ApiClient):
         body = {noun: {name.replace("__", ":"): value for name, value in values.items()}}
         status, document = self.call("POST", f"/{noun.replace('_', '-')}s", body)
         assert status == 201, document
-        made: dict[str, Any] = document[noun]
-        return made
+        return document[noun]
 
     def put(self, noun: str, key: str, **values: Any) -> tuple[int, Any]:
         body = {noun: {name.replace("__", ":"): value for name, value in values.items()}}

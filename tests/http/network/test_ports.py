@@ -18,14 +18,12 @@ BOUND = {"project_id": "pdemo", "device_id": SERVER, "device_owner": "compute:no
 
 @pytest.fixture
 def network(demo: Any) -> str:
-    made: str = demo.make("network", name="n")["id"]
-    return made
+    return demo.make("network", name="n")["id"]
 
 
 def _subnet(client: Any, network: str, cidr: str, **more: Any) -> str:
     version = 6 if ":" in cidr else 4
-    made: str = client.make("subnet", network_id=network, ip_version=version, cidr=cidr, **more)["id"]
-    return made
+    return client.make("subnet", network_id=network, ip_version=version, cidr=cidr, **more)["id"]
 
 
 def _ips(port: dict[str, Any]) -> list[str]:

@@ -13,14 +13,12 @@ def policy(client: Any, **values: Any) -> str:
     """The id of a new policy."""
     status, document = client.call("POST", "/qos/policies", {"policy": {"name": "gold"} | values})
     assert status == 201, document
-    made: str = document["policy"]["id"]
-    return made
+    return document["policy"]["id"]
 
 
 def rule(client: Any, of: str, kind: str, **values: Any) -> tuple[int, Any]:
     """Create a QoS rule and return (status, document)."""
-    answer: tuple[int, Any] = client.call("POST", f"/qos/policies/{of}/{kind}_rules", {f"{kind}_rule": values})
-    return answer
+    return client.call("POST", f"/qos/policies/{of}/{kind}_rules", {f"{kind}_rule": values})
 
 
 def test_a_policy_shows_its_rules_which_change_and_go(manager: Any) -> None:

@@ -22,8 +22,7 @@ def database(shared: DatabasePool, request: pytest.FixtureRequest) -> Database:
 
 def used(client: Any, name: str) -> int:
     """The usage that the API shows."""
-    number: int = client.get(f"/quotas/{client.project}/details")["quota"][name]["used"]
-    return number
+    return client.get(f"/quotas/{client.project}/details")["quota"][name]["used"]
 
 
 @pytest.mark.integration

@@ -14,21 +14,18 @@ SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
 
 
 def _interface(client: Any, verb: str, router: str, **what: str) -> tuple[int, Any]:
-    answer: tuple[int, Any] = client.call("PUT", f"/routers/{router}/{verb}_router_interface", what)
-    return answer
+    return client.call("PUT", f"/routers/{router}/{verb}_router_interface", what)
 
 
 @pytest.fixture
 def public(demo: Any) -> str:
-    found: str = demo.get("/networks?name=public")["networks"][0]["id"]
-    return found
+    return demo.get("/networks?name=public")["networks"][0]["id"]
 
 
 @pytest.fixture
 def subnet(other: Any) -> dict[str, Any]:
     network = other.make("network")["id"]
-    made: dict[str, Any] = other.make("subnet", network_id=network, ip_version=4, cidr="10.5.0.0/24")
-    return made
+    return other.make("subnet", network_id=network, ip_version=4, cidr="10.5.0.0/24")
 
 
 def test_a_router_joins_subnets_and_stays_while_it_does(other: Any, subnet: dict[str, Any], public: str) -> None:

@@ -70,8 +70,7 @@ class PlacementClient(ApiClient):
         return uuid
 
     def generation(self, uuid: str) -> int:
-        found: int = self("GET", f"/resource_providers/{uuid}").body["generation"]
-        return found
+        return self("GET", f"/resource_providers/{uuid}").body["generation"]
 
     def traits(self, uuid: str, *names: str) -> None:
         for name in names:

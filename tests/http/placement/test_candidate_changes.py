@@ -21,8 +21,7 @@ WHOLE = {"allocation_requests", "provider_summaries"}
 def _changes(client: PlacementClient, since: object = "none", path: str = PATH) -> dict[str, Any]:
     answer = client("GET", path, KILONOVA_CHANGES_SINCE=str(since))
     assert answer.status == 200, answer.data
-    found: dict[str, Any] = answer.body
-    return found
+    return answer.body
 
 
 def _claim(client: PlacementClient, *hosts: str) -> None:

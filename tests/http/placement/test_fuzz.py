@@ -92,14 +92,12 @@ def host(service: PlacementClient) -> None:
 
 
 def _generation(service: PlacementClient) -> int:
-    found: int = service("GET", f"/resource_providers/{HOST}").body.get("generation", 0)
-    return found
+    return service("GET", f"/resource_providers/{HOST}").body.get("generation", 0)
 
 
 def description(version: str) -> dict[str, Any]:
     served = make_app(None)  # type: ignore[arg-type]  # it is the same whatever the database
-    found: dict[str, Any] = PlacementClient(served, version).nobody()("GET", "/openapi.json").body
-    return found
+    return PlacementClient(served, version).nobody()("GET", "/openapi.json").body
 
 
 DOCUMENTS = {version: description(version) for version in VERSIONS}

@@ -22,8 +22,7 @@ MILESTONES = ("1.0", "1.10", "1.20", "1.28", "1.38", "1.39")
 def described(client: PlacementClient, version: str | None) -> dict[str, Any]:
     answer = client.at(version).nobody()("GET", "/openapi.json")
     assert answer.status == 200, answer.data
-    found: dict[str, Any] = answer.body
-    return found
+    return answer.body
 
 
 def parameters(document: dict[str, Any], path: str, where: str) -> dict[str, dict[str, Any]]:

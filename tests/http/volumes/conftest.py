@@ -49,12 +49,10 @@ class VolumeClient(ApiClient):
 
     def make(self, **values: Any) -> dict[str, Any]:
         """Create a volume and return it as the create response shows it."""
-        made: dict[str, Any] = self.ok("POST", "/volumes", {"volume": {"size": 1} | values})["volume"]
-        return made
+        return self.ok("POST", "/volumes", {"volume": {"size": 1} | values})["volume"]
 
     def show(self, key: str) -> dict[str, Any]:
-        found: dict[str, Any] = self.ok("GET", f"/volumes/{key}")["volume"]
-        return found
+        return self.ok("GET", f"/volumes/{key}")["volume"]
 
     def act(self, volume: str, action: str, **values: Any) -> int:
         """The status that an action on a volume answers."""

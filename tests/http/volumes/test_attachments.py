@@ -16,8 +16,7 @@ from tests.http.volumes.conftest import IMAGE, SECOND, SERVER
 
 def _reserve(client: Any, volume: str, server: str = SERVER, **more: Any) -> dict[str, Any]:
     body = {"attachment": {"volume_uuid": volume, "instance_uuid": server} | more}
-    made: dict[str, Any] = client.ok("POST", "/attachments", body)["attachment"]
-    return made
+    return client.ok("POST", "/attachments", body)["attachment"]
 
 
 def _complete(client: Any, attachment: str) -> None:

@@ -25,10 +25,7 @@ command = scheduler_commands.command
 
 def in_progress(admin: ComputeClient, server: str, status: str) -> dict[str, Any]:
     path = f"/servers/{server}/migrations"
-    found: dict[str, Any] = wait_until(
-        lambda: [row for row in admin.get(path)["migrations"] if row["status"] == status]
-    )[0]
-    return found
+    return wait_until(lambda: [row for row in admin.get(path)["migrations"] if row["status"] == status])[0]
 
 
 @pytest.mark.also_with_threads

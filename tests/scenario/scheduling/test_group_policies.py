@@ -47,8 +47,7 @@ def settled(here: RunningCloud, servers: list[str]) -> dict[str, list[dict[str, 
             by_status.setdefault(row["status"], []).append(row)
         return by_status if by_status.keys() <= {"ACTIVE", "ERROR"} else None
 
-    rows: dict[str, list[dict[str, Any]]] = wait_until(found)
-    return rows
+    return wait_until(found)
 
 
 def host_of(server: dict[str, Any]) -> str:

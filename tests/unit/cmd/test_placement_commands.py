@@ -46,8 +46,7 @@ class Site:
 
     def rows(self, *words: str, code: int = 0) -> list[dict[str, str | int]]:
         """Run a command like `run`, and return its JSON output."""
-        found: list[dict[str, str | int]] = json.loads(self.run(*words, "-f", "json", code=code))
-        return found
+        return json.loads(self.run(*words, "-f", "json", code=code))
 
 
 @pytest.fixture

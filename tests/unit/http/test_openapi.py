@@ -29,8 +29,7 @@ SERVED = [op for op in OPS if NEWEST in op.range]
 
 
 def described(op: AnyOp) -> dict[str, Any]:
-    found: dict[str, Any] = DOCUMENT["paths"][op.path][op.method.lower()]
-    return found
+    return DOCUMENT["paths"][op.path][op.method.lower()]
 
 
 def test_the_frame_is_openapi_3_1() -> None:
@@ -80,8 +79,7 @@ def body_of(op: AnyOp) -> dict[str, Any] | None:
     if op.action is None:
         return schema
     (found,) = [one for one in schema["oneOf"] if one["title"] == op.action]
-    inner: dict[str, Any] = found["properties"][op.action]
-    return inner
+    return found["properties"][op.action]
 
 
 @pytest.mark.parametrize("op", SERVED, ids=lambda op: f"{op.method} {op.path} {op.action or ''}")

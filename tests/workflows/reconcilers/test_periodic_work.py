@@ -203,8 +203,7 @@ def test_a_dry_run_says_what_would_be_done_and_does_nothing(cloud: Cloud) -> Non
     cloud.driver.power(str(get_server(cloud, uuid).host), uuid, "shutdown", 0)
 
     def by_hand(*, dry_run: bool) -> ReconcileResult:
-        answer: ReconcileResult = cloud.rounds.handlers()[reconcile.name](cloud.context, Reconcile("guests", dry_run))
-        return answer
+        return cloud.rounds.handlers()[reconcile.name](cloud.context, Reconcile("guests", dry_run))
 
     found = by_hand(dry_run=True)
     assert found.done == ()
