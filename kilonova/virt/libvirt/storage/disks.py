@@ -224,5 +224,5 @@ def _write_iso(path: Path, contents: Mapping[str, bytes]) -> None:
         else:
             content = by_name[name]
             iso.add_fp(io.BytesIO(content), len(content), f"{short[name]}.;1", rr_name=name.name, joliet_path=str(name))
-    iso._write_iso(str(path))
+    iso.write(str(path))
     iso.close()
