@@ -31,7 +31,7 @@ def record() -> None:
     """From now on, record the exchanges of all clouds in this process, if a folder is named."""
     if FOLDER:
         Path(FOLDER).mkdir(parents=True, exist_ok=True)
-        App.__call__ = _recording  # type: ignore[method-assign]
+        App.__call__ = _recording
 
 
 def _recording(self: App, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:

@@ -99,7 +99,7 @@ class Deployment:
 
     def login(self, user: str, project: str) -> ComputeClient:
         """A client with a token of its own."""
-        return login(self.transport(), user, project, PASSWORD)  # type: ignore[arg-type]
+        return login(self.transport(), user, project, PASSWORD)
 
     def transport(self) -> PrefixRoutingTransport:
         """To the services by the prefix that they would have in one process."""

@@ -29,7 +29,7 @@ class Load:
         self._image, self._network = image(users.demo), network(users.demo)
         self._threads = [threading.Thread(target=self._use, args=(number,), daemon=True) for number in range(USERS)]
         self._lock = threading.Lock()
-        self.begun, self.refused, self.broken = 0, [], []  # type: ignore[var-annotated]
+        self.begun, self.refused, self.broken = 0, [], []
 
     def start(self) -> None:
         """Begin."""

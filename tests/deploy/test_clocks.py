@@ -55,7 +55,7 @@ def test_clock_skew_is_logged_and_harmless(skewed: DeploymentUsers) -> None:
     for kind, seconds in OFF.items():
         log = skewed.made.directory / "log" / f"kilonova-{kind}.log"
         way = "ahead of" if seconds > 0 else "behind"
-        wait_until(lambda log=log, way=way: f"seconds {way} the" in log.read_text(), SAID_WITHIN)  # type: ignore[misc]
+        wait_until(lambda log=log, way=way: f"seconds {way} the" in log.read_text(), SAID_WITHIN)
         line = next(line for line in log.read_text().splitlines() if f"seconds {way} the" in line)
         assert "The clock of this host is " in line
         assert 595 < float(line.split("this host is ")[1].split()[0]) < 605

@@ -115,7 +115,7 @@ def assert_recovers(here: RunningCloud) -> Iterator[None]:
     end = time.monotonic() + SOUND_WITHIN
     asks = build_usual_requests(here)
     for kind in asks:
-        wait_until(lambda kind=kind: asks[kind]().status < 300, end - time.monotonic())  # type: ignore[misc]
+        wait_until(lambda kind=kind: asks[kind]().status < 300, end - time.monotonic())
     assert [thread.name for thread in ours if not thread.is_alive()] == []
     login(WsgiTransport(here.cloud.app), "demo", "demo")
     servers = [server["id"] for server in here.demo.get("/servers")["servers"]]

@@ -70,7 +70,7 @@ def test_a_revert_brings_back_the_disk_and_a_confirmation_keeps_the_new_one(
         assert sum(used.disk_gb for used in driver.usage(["one", "two"]).values()) == 3
         pair.write(to, spec, 2)
         for host, version, byte in (("one", "original", 1), (to, "copy", 2), ("one", "original", 1)):
-            driver.activate(host, spec.uuid, migration, version)  # type: ignore[arg-type]  # a literal in a tuple
+            driver.activate(host, spec.uuid, migration, version)  # a literal in a tuple
             assert pair.read(host, spec) == byte
         driver.discard(to, spec.uuid, migration, "copy", ())
         assert pair.remains("two") == []

@@ -43,7 +43,6 @@ def test_an_ssh_session_goes_on_over_a_live_migration_there_and_back(guest: Gues
     with subprocess.Popen(shell, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as session:
 
         def ask(command: str) -> str:
-            assert session.stdout is not None
             print(command, file=session.stdin, flush=True)
             return str(session.stdout.readline().strip())
 

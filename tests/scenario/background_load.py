@@ -32,7 +32,7 @@ def generate_load(demo: ComputeClient) -> Iterator[None]:
 
     def run(what: object) -> None:
         try:
-            what()  # type: ignore[operator]
+            what()
         except BaseException as error:
             wrong.append(error)
 

@@ -39,7 +39,7 @@ def server(demo: ComputeClient) -> dict[str, Any]:
 def websocket(url: str, **more: Any) -> ClientConnection:
     """A connection to the console at an address, as its page makes it."""
     address = f"ws://{url.split('/')[2]}/console/?token={token_of(url)}"
-    return connect(address, subprotocols=["binary"], proxy=None, **more)  # type: ignore[list-item]
+    return connect(address, subprotocols=["binary"], proxy=None, **more)
 
 
 def read(connection: ClientConnection, until: str) -> str:
@@ -72,7 +72,7 @@ def test_a_vnc_console_has_a_screen(demo: ComputeClient, server: dict[str, Any])
         for expected in (b"\1\1", bytes(4)):
             assert console.recv(timeout=60) == expected
             console.send(b"\1")
-        assert struct.unpack(">HH", console.recv(timeout=60)[:4]) == (WIDTH, HEIGHT)  # type: ignore[arg-type]
+        assert struct.unpack(">HH", console.recv(timeout=60)[:4]) == (WIDTH, HEIGHT)
 
 
 def test_a_wrong_token_is_refused(demo: ComputeClient, server: dict[str, Any]) -> None:

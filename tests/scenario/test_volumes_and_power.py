@@ -95,7 +95,7 @@ def test_a_server_boots_from_a_volume_made_of_a_snapshot(demo: ComputeClient) ->
 def test_a_volume_that_cannot_be_booted_from_is_refused_and_nothing_is_half_made(demo: ComputeClient) -> None:
     disk = volume(demo)
     body = {"server": {"name": "s", "flavorRef": "42", "networks": "none"}}
-    body["server"]["block_device_mapping_v2"] = bdm("volume", disk)  # type: ignore[assignment]
+    body["server"]["block_device_mapping_v2"] = bdm("volume", disk)
     said = demo.refused(400, "POST", "/servers", body)
     assert disk in said
     assert demo.get("/servers")["servers"] == []

@@ -141,7 +141,7 @@ def test_hosts_and_cells_that_are_not_there_find_no_host(cloud: Cloud, asked: di
 @pytest.mark.parametrize("zone", ["a:b:c:d", "a:::", "::::"])
 def test_a_zone_with_too_many_colons_is_refused_before_anything_else(zone: str) -> None:
     with pytest.raises(requested_destination.ZoneInvalid, match="Invalid availability_zone format"):
-        requested_destination.resolve(None, zone, None, None, may_force=True)  # type: ignore[arg-type]
+        requested_destination.resolve(None, zone, None, None, may_force=True)
 
 
 def test_without_hosts_there_is_no_host(cloud: Cloud) -> None:

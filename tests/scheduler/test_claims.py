@@ -48,7 +48,7 @@ def together(cloud: Cloud, number: int) -> None:
         barrier.wait(30)
         return found
 
-    cloud.placement.get_allocation_candidates = held  # type: ignore[method-assign]
+    cloud.placement.get_allocation_candidates = held
 
 
 @pytest.mark.integration
@@ -178,7 +178,7 @@ def test_what_others_chose_during_a_refused_post_counts_once(cloud: Cloud, monke
         refused.append(len(body))
         raise AllocationRefused(consumer="all", reason="somebody was faster")
 
-    cloud.placement.post_allocations = refuse  # type: ignore[method-assign]
+    cloud.placement.post_allocations = refuse
     large = FlavorSpec(id=5, flavorid="5", name="large", memory_mb=6 * 1024, vcpus=1, root_gb=1)
 
     def meanwhile(_request: object) -> None:
@@ -210,7 +210,7 @@ def test_a_post_whose_answer_got_lost_leaves_nothing_claimed(cloud: Cloud) -> No
         post(body, version)
         raise RemoteUnavailable(service="placement", reason="timed out")
 
-    cloud.placement.post_allocations = lost  # type: ignore[method-assign]
+    cloud.placement.post_allocations = lost
     with pytest.raises(RemoteUnavailable):
         ask(scheduler(cloud), build_request_spec(num_instances=2), *several(2))
     assert (cloud.placement.consumers, cloud.placement.used()) == ({}, 0)
@@ -224,7 +224,7 @@ def test_a_claim_whose_answer_got_lost_leaves_nothing_claimed(cloud: Cloud) -> N
         claim(*words, **more)
         raise RemoteUnavailable(service="placement", reason="timed out")
 
-    cloud.placement.claim = lost  # type: ignore[method-assign]
+    cloud.placement.claim = lost
     with pytest.raises(RemoteUnavailable):
         ask(scheduler(cloud), build_request_spec())
     assert (cloud.placement.consumers, cloud.placement.used()) == ({}, 0)

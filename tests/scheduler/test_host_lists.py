@@ -76,7 +76,7 @@ class Region:
         self.client.set_aggregates(
             self.uuids["h0"], [self.zone], self.client.show_provider(self.uuids["h0"])["generation"]
         )
-        self.settings = SchedulerSettings(**options)  # type: ignore[arg-type]
+        self.settings = SchedulerSettings(**options)
         self.scheduler = Scheduler(self.cloud, client, self.settings)
         self.group = self.cloud.add_group("anti-affinity", max_server_per_host=2)
         self.servers: list[str] = []
@@ -245,7 +245,7 @@ def test_a_list_gives_the_host_that_a_look_at_all_hosts_gives(
     with region(tmp_path_factory.mktemp("region"), 4, **options) as made:
         for change, number in steps:
             if change is not None:
-                change(made, number)  # type: ignore[operator]
+                change(made, number)
                 continue
             expected = made.fresh_decision(REQUESTS[number])
             try:

@@ -37,7 +37,7 @@ class Region:
             add_host(self.cloud, client, f"h{number}", memory_mb=UNIT.memory_mb * free, vcpus=64)
             for number, free in enumerate(slots)
         ]
-        made = SchedulerSettings(**options)  # type: ignore[arg-type]
+        made = SchedulerSettings(**options)
         self.schedulers = [Scheduler(self.cloud, client, made) for _ in range(2)]
 
     def request(

@@ -200,7 +200,7 @@ class SimulatedCloud(Cloud):
     def __post_init__(self) -> None:
         self.context = Context(user_id=USER, project_id=PROJECT, roles=ROLES, auth_token=TOKEN, overwrite=False)
         self.users = {TOKEN: self.context}
-        self.files = {name: PacedDatabase(file, name) for name, file in opened().items()}  # type: ignore[misc]
+        self.files = {name: PacedDatabase(file, name) for name, file in opened().items()}
         self.processes: dict[str, Process] = {}
         self.contexts: dict[str, ApiContext] = {}
         self.loops: list[ReconcilerLoop] = []
@@ -235,7 +235,7 @@ class SimulatedCloud(Cloud):
         begin = {"api": self._begin_api, "scheduler": self._begin_scheduler, "agent": self._begin_agent}
         self.runner.start("start", begin.get(name) or partial(self._begin_conductor, name), process)
 
-    def kill(self, name: str) -> None:  # type: ignore[override]
+    def kill(self, name: str) -> None:
         """Kill a process. Its sent messages, committed writes and external effects remain."""
         process = self.processes[name]
         self.bus.forget(process)

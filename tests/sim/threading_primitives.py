@@ -132,7 +132,7 @@ def install() -> None:
     simulated = Threading()
     for name, module in list(sys.modules.items()):
         if name.startswith("kilonova.") and getattr(module, "threading", None) is threading:
-            module.threading = simulated  # type: ignore[attr-defined]
+            module.threading = simulated
     threads.start = _start
     event.listen(sa.pool.Pool, "connect", _install_simulated_julianday)
 

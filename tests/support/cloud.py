@@ -195,7 +195,6 @@ def create_remote_transport(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTra
 
     def app(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         del environ[IN_PROCESS]
-        assert cloud.app is not None
         return cloud.app(environ | {"REMOTE_ADDR": address}, start_response)
 
     return WsgiTransport(app)
@@ -203,7 +202,6 @@ def create_remote_transport(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTra
 
 def create_http_server(cloud: Cloud, settings: ServerSettings | None = None) -> HttpServer:
     """Return an unstarted HTTP server for a cloud that does not listen itself."""
-    assert cloud.app is not None
     host, port = cloud.base_url.removeprefix("http://").split(":")
     return HttpServer(cloud.app, host, int(port), settings or ServerSettings(), mounted=cloud.mounted)
 

@@ -51,7 +51,6 @@ class Process:
     @property
     def pid(self) -> int:
         """Its id."""
-        assert self._process is not None
         return self._process.pid
 
     @property
@@ -64,7 +63,6 @@ class Process:
     @property
     def code(self) -> int | None:
         """Its exit code, when it has ended."""
-        assert self._process is not None
         return self._process.poll()
 
     @property
@@ -82,7 +80,6 @@ class Process:
 
     def ends(self, within: float = END_WITHIN) -> int:
         """Its exit code, once it has ended."""
-        assert self._process is not None
         return self._process.wait(within)
 
     def terminate(self) -> None:

@@ -95,4 +95,4 @@ def _connection(cloud: Cloud, name: str) -> Iterator[sqlite3.Connection]:
             yield connection
     else:
         with closing(cloud.files[name]._writer.raw_connection()) as lent:
-            yield lent.driver_connection  # type: ignore[misc]
+            yield lent.driver_connection

@@ -217,7 +217,7 @@ class Cloud:
         self._agent_work = Stepper(self.clock)
         with runtime.use(self._agent_work):
             agent = Agent("agent-1", self.process.bus, driver, self.placement, self.agent_settings, self.folder)
-        agent._state.store_result = wrap_with_agent_kill(self, agent._state.store_result)  # type: ignore[method-assign]
+        agent._state.store_result = wrap_with_agent_kill(self, agent._state.store_result)
         agent.start()
         self.process.agent = agent
 
@@ -268,8 +268,6 @@ class Cloud:
             self.start_conductor(me=f"conductor-{self.number}")
             return
         conductor = self.process.conductor
-        assert conductor is not None
-        assert conductor._stop_serving is not None
         conductor._stop_serving()
         self.process.pool.tasks.clear()
         for name in self.process.api.databases():
@@ -306,8 +304,6 @@ class Cloud:
     def step(self) -> bool:
         """Run one round of pending work and return whether all workflows have finished."""
         p = self.process
-        assert p.conductor is not None
-        assert p.timers is not None
         with preserved():
             service_context()
             if not self.recovered:
@@ -333,7 +329,6 @@ class Cloud:
     def work(self) -> None:
         """Run what can run now; time does not move."""
         p = self.process
-        assert p.conductor is not None
         with preserved():
             service_context()
             if not self.recovered:

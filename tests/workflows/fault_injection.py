@@ -102,8 +102,6 @@ class Disturbance:
 
 def _take_over(cloud: Cloud, _server: str) -> None:
     conductor, pool = cloud.process.conductor, cloud.process.pool
-    assert conductor is not None
-    assert conductor._stop_serving is not None
     conductor._stop_serving()
     conductor.engine._stopped = True
     for task in [task for task in pool.tasks if getattr(task[0], "__self__", None) is conductor.engine]:
@@ -121,7 +119,6 @@ def _delete(cloud: Cloud, server: str) -> None:
 
 
 def _delete_during_outage(cloud: Cloud, server: str) -> None:
-    assert cloud.process.timers is not None
     cloud.away |= {"placement", "network", "volume", "images"}
     cloud.process.timers.after(_OUTAGE_S, cloud.away.clear)
     _delete(cloud, server)

@@ -76,4 +76,4 @@ def test_the_harness_detects_a_leak(tmp_path: Path) -> None:
         return stage
 
     with pytest.raises(AssertionError):
-        drive(leaking, tmp_path / "x", Faults())  # type: ignore[arg-type]
+        drive(leaking, tmp_path / "x", Faults())

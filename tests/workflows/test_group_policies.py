@@ -41,9 +41,9 @@ def fail_first(cloud: Cloud, count: int) -> None:
     def failing(host: str, guest: object, *, paused: bool = False) -> object:
         cloud.bad_hosts = {host} if left[0] > 0 else set()
         left[0] -= 1
-        return spawn(host, guest, paused=paused)  # type: ignore[arg-type]
+        return spawn(host, guest, paused=paused)
 
-    cloud.driver.start = failing  # type: ignore[assignment, method-assign]
+    cloud.driver.start = failing
 
 
 def test_of_two_servers_that_need_the_same_alternate_one_is_in_error_and_says_why(clouds: Callable[..., Cloud]) -> None:

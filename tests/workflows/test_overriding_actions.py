@@ -131,7 +131,7 @@ class LateCommands:
         self._rows = rows
         self._bus = cloud.process.bus
         self.cast = self._bus.cast
-        self._bus.cast = self._hold  # type: ignore[assignment, method-assign]
+        self._bus.cast = self._hold
 
     def _hold(self, row: Any, message: Any, **where: Any) -> None:
         if row in self._rows and (not self.held or message.ticket.id == self.held[0][1].ticket.id):

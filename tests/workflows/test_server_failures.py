@@ -239,7 +239,7 @@ def test_an_interface_that_failed_ends_the_build_at_once(clouds: Callable[..., C
     cloud.work()
     for waiting in cloud._waiting()[0]:
         waiting["status"] = "failed"
-    cloud.network.plugged = _AlwaysEmptySet()  # type: ignore[attr-defined]
+    cloud.network.plugged = _AlwaysEmptySet()
     cloud.hold_events = False
     cloud.run()
     assert only(assert_stable(cloud)).vm_state == "error"
@@ -251,7 +251,7 @@ def test_polling_makes_up_for_a_lost_event(clouds, caplog):
     cloud.hold_events = True
     boot(cloud)
     cloud.work()
-    cloud.network.plugged = set(ports(cloud))  # type: ignore[attr-defined]
+    cloud.network.plugged = set(ports(cloud))
     cloud._waiting()[0].clear()
     cloud.run()
     assert only(assert_stable(cloud)).vm_state == "active"
@@ -263,7 +263,7 @@ class _AlwaysEmptySet(set[str]):
     def __contains__(self, _port: object) -> bool:
         return False
 
-    def __ior__(self, _other: Any) -> Any:  # type: ignore[misc]
+    def __ior__(self, _other: Any) -> Any:
         return self
 
 

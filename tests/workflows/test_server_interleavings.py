@@ -98,7 +98,7 @@ class Interleavings(RuleBasedStateMachine):
 
     @rule(whole=st.booleans())
     def wait(self, whole: bool) -> None:
-        self._do(whole, self.cloud.process.timers.jump)  # type: ignore[union-attr]
+        self._do(whole, self.cloud.process.timers.jump)
         self._do(whole, self.cloud.beat)
 
     @rule(when=st.sampled_from(["before", "after", "effect"]), soon=st.integers(1, 8))

@@ -77,7 +77,7 @@ def _run(runner: ScenarioRunner, scenario: Scenario) -> tuple[list[str], int]:
     try:
         with counted():
             scenario.request(cloud, server)
-        pool.run = run_counted  # type: ignore[method-assign]
+        pool.run = run_counted
         cloud.run()
     finally:
         ids.seed(None)

@@ -70,7 +70,7 @@ class Agent:
 
     def __init__(self, outside: FakeServices, bus: LocalBus, *, deaf: int = 0) -> None:
         self.outside, self.bus, self.deaf = outside, bus, deaf
-        self.epoch, self.epochs = 1, {}  # type: ignore[var-annotated]
+        self.epoch, self.epochs = 1, {}
         self.answers: dict[str, tuple[bool, str]] = {}
         self.received: list[str] = []
         self.violations: list[str] = []

@@ -14,6 +14,6 @@ from kilonova.embedded.volumes.backend import SimulatedBackend
 
 if __name__ == "__main__":
     connection = {"driver_volume_type": "LOCAL", "data": {"device_path": sys.argv.pop(1)}}
-    SimulatedBackend.connection = lambda self, volume: connection  # type: ignore[method-assign]  # for this process
+    SimulatedBackend.connection = lambda self, volume: connection  # for this process
     ports._VIF_DETAILS["datapath_type"] = "netdev"
     sys.exit(main())

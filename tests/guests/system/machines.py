@@ -99,6 +99,5 @@ def _machine(number: int, directory: Path, cache: Path, qemu_user: str) -> Itera
     with subprocess.Popen(
         [*map(str, command), cache, qemu_user], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as init:
-        assert init.stdout is not None
         assert init.stdout.readline() == b"ready\n", f"{name} has not started"
         yield Machine(name, f"198.51.100.{number}", directory / name, init.pid)

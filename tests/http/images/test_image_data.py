@@ -185,7 +185,6 @@ def test_an_upload_onto_a_full_disk_is_refused_and_leaves_a_queued_image(
 def test_an_image_whose_upload_was_killed_can_be_filled_again(tmp_path: Path) -> None:
     command = [sys.executable, "-c", "from tests.http.images.test_image_data import hang; hang()", str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
         image = process.stdout.readline().strip()
         process.kill()
     assert any(path.suffix == ".part" for path in (tmp_path / "bytes").iterdir())

@@ -165,6 +165,6 @@ def test_an_unreachable_network_service_is_reported(place: MetadataCloud) -> Non
         def list_ports(self, **_: object) -> None:
             raise Unavailable("The network service is away.")
 
-    app = MetadataApp(replace(place.api, network=Away()), MetadataSettings())  # type: ignore[arg-type]
+    app = MetadataApp(replace(place.api, network=Away()), MetadataSettings())
     status, _, _ = WsgiTransport(app).send("GET", "http://x/latest/meta-data/", {}, None)
     assert status == 503

@@ -96,7 +96,7 @@ def _generation(service: PlacementClient) -> int:
 
 
 def description(version: str) -> dict[str, Any]:
-    served = make_app(None)  # type: ignore[arg-type]  # it is the same whatever the database
+    served = make_app(None)  # it is the same whatever the database
     return PlacementClient(served, version).nobody()("GET", "/openapi.json").body
 
 

@@ -34,7 +34,7 @@ class Hosts:
         self.restart_agent()
 
     def restart_agent(self) -> None:
-        self.agent = LiveMigrations(self, self.settings, lambda: None)  # type: ignore[arg-type]
+        self.agent = LiveMigrations(self, self.settings, lambda: None)
 
     def cast(self, _row: Any, message: Any) -> None:
         if isinstance(message, ProgressReport):

@@ -167,7 +167,7 @@ class Conformance:
         seen: list[Any] = []
 
         def handler(ctx: Context, _request: Any) -> calls.ConsoleText:
-            seen.append((ctx.to_message(), current().request_id))  # type: ignore[union-attr]
+            seen.append((ctx.to_message(), current().request_id))
             Context(user_id="somebody else")  # overwrites the thread's context, as any request does
             return calls.ConsoleText("")
 
@@ -184,7 +184,7 @@ class Conformance:
 
         class Filter(logging.Filter):
             def filter(self, record: logging.LogRecord) -> bool:
-                found.append(current().request_id)  # type: ignore[union-attr]
+                found.append(current().request_id)
                 return True
 
         log = logging.getLogger("kilonova.suite.conformance")
@@ -275,7 +275,7 @@ class Conformance:
     def test_a_wrong_request_or_reply_type_or_kind_of_sending_is_refused(self, line: BusPair) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.HeartbeatReply()}, address="a1")
         with pytest.raises(TypeError):
-            line.client.call(calls.console_output, calls.WakeWorkflow("a", "b"), to="a1", ctx=_ctx())  # type: ignore[misc]
+            line.client.call(calls.console_output, calls.WakeWorkflow("a", "b"), to="a1", ctx=_ctx())
         with pytest.raises(KilonovaError, match="unexpected"):
             line.client.call(calls.console_output, _console(), to="a1", ctx=_ctx())
         with pytest.raises(TypeError):

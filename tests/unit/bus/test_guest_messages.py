@@ -62,7 +62,7 @@ def test_messages_of_the_release_before_are_understood() -> None:
 
 
 def test_the_release_before_understands_our_messages() -> None:
-    ticket = CommandId(**TICKET)  # type: ignore[arg-type]
+    ticket = CommandId(**TICKET)
     guest = GuestSpec("u", "n", "n", "p", "u", 1, 64, 1, vifs=(Vif("port-1", "fa:16:3e:00:00:01"),), disks=(DISK,))
     read = msgspec.json.decode(msgspec.json.encode(Spawn(ticket, guest)), type=OldSpawn).guest
     assert [vif["mac"] for vif in read.vifs] == ["fa:16:3e:00:00:01"]

@@ -120,7 +120,7 @@ def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Recordin
         found = answers.pop(0)
         if isinstance(found, Exception):
             raise found
-        return found  # type: ignore[no-any-return]
+        return found
 
     buses = CellBuses(heard["top"], open_bus, {"c1": "amqp://one"}.__getitem__, lambda _agent: None)
     events = calls.Events((calls.Event("c1", "s", "x"),))

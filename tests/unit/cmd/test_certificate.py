@@ -67,8 +67,8 @@ def test_a_custom_certificate_says_whether_clients_must_be_configured_to_trust_i
     for name, text in (("chain", server + authority), ("server", server), ("key", key)):
         (tmp_path / name).write_text(text)
     chain, alone, its_key = (str(tmp_path / name) for name in ("chain", "server", "key"))
-    assert given("--tls-cert", chain, "--tls-key", its_key).authority == tmp_path / "chain"  # type: ignore[attr-defined]
-    assert given("--tls-cert", alone, "--tls-key", its_key).authority is None  # type: ignore[attr-defined]
+    assert given("--tls-cert", chain, "--tls-key", its_key).authority == tmp_path / "chain"
+    assert given("--tls-cert", alone, "--tls-key", its_key).authority is None
 
 
 def test_what_cannot_be_used_is_refused_before_the_start(tmp_path: Path) -> None:

@@ -31,7 +31,6 @@ def test_it_serves_what_needs_no_server_and_warns_of_an_empty_secret(tmp_path: P
     command = [sys.executable, "-m", "kilonova.cmd.main", "metadata", "--port", "0", "--config-file", str(config)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
-            assert process.stdout is not None
             line = process.stdout.readline()
             port = _port(process.pid)
             send = SocketTransport(timeout=60).send

@@ -63,7 +63,7 @@ def report(codes: str, *reasons: str, dry_run: bool = False, fix: bool = True, l
     """Return the exit code for findings whose repairs fail with these reasons (empty: the repair succeeds)."""
     made = AuditReport(fix, dry_run, limit=limit, codes=codes)
     for reason in reasons:
-        made.add(WRONG, lambda reason=reason: reason)  # type: ignore[misc]
+        made.add(WRONG, lambda reason=reason: reason)
     return made.show("json")
 
 
@@ -161,4 +161,4 @@ def test_the_placement_of_another_region_is_not_audited(monkeypatch: pytest.Monk
     monkeypatch.setattr(allocations_from_api.HttpPlacement, "list_providers", lambda _self, **_: [provider])
     monkeypatch.setattr(allocations_from_api.HttpAggregates, "get_hosts_by_node", lambda _self: {"here": "host"})
     with pytest.raises(allocations_from_api.RegionsDiffer):
-        next(allocations_from_api.iter_pages(None, None))  # type: ignore[arg-type]
+        next(allocations_from_api.iter_pages(None, None))

@@ -81,7 +81,7 @@ def test_without_an_action_it_is_the_service_with_its_options(monkeypatch: pytes
     asked: list[tuple[str, int]] = []
 
     def run(name: str, arguments: object, _build: object) -> int:
-        asked.append((name, arguments.port))  # type: ignore[attr-defined]
+        asked.append((name, arguments.port))
         return 0
 
     monkeypatch.setattr(service_process, "run", run)

@@ -147,7 +147,6 @@ sys.exit(service_process.run("scheduler", argparse.Namespace(config_file=[]), ma
 def test_sighup_reloads_reloadable_services_and_stops_the_others(kind: str, said: str, code: int) -> None:
     command = [sys.executable, "-c", SERVICE, kind]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as made:
-        assert made.stdout is not None
         assert made.stdout.readline().startswith("ready: ")
         made.send_signal(signal.SIGHUP)
         assert made.stdout.readline().strip() == said

@@ -27,7 +27,7 @@ def test_every_option_of_an_example_is_read(path: Path, caplog: pytest.LogCaptur
 @pytest.mark.parametrize("path", UNITS, ids=lambda path: path.name)
 def test_a_unit_runs_a_command_that_is_there_with_an_example_that_is_there(path: Path) -> None:
     unit = configparser.RawConfigParser(strict=False)
-    unit.optionxform = str  # type: ignore[assignment,method-assign]
+    unit.optionxform = str
     unit.read(path)
     program, command, *rest = unit["Service"]["ExecStart"].split()
     assert program == "/usr/local/bin/kilonova"

@@ -71,7 +71,7 @@ def test_data_of_any_size_passes_in_both_directions(port: int) -> None:
             console.send(sent)
         received = b""
         while len(received) < 20 * len(sent):
-            received += console.recv(timeout=60)  # type: ignore[operator]
+            received += console.recv(timeout=60)
         assert received == 20 * sent
 
 

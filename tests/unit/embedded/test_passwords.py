@@ -18,7 +18,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     def counted(secret: str, *rest: object) -> bytes:
         done.append(secret)
-        return scrypt(secret, *rest)  # type: ignore[arg-type]
+        return scrypt(secret, *rest)
 
     monkeypatch.setattr(passwords, "_scrypt", counted)
     return done

@@ -53,7 +53,7 @@ def test_the_port_is_named_where_the_scheme_does_not_say_it(port: str, base: str
     ],
 )
 def test_compute_link_prefix_replaces_scheme_and_host_and_goes_before_the_path(prefix: str | None, base: str) -> None:
-    app = make_app(None, None, auth_uri="", behind=lambda inner: inner, link_prefix=prefix)  # type: ignore[arg-type]
+    app = make_app(None, None, auth_uri="", behind=lambda inner: inner, link_prefix=prefix)
     for path in ("/", "/v2.1/"):
         environ: dict[str, Any] = {
             **LISTENS,

@@ -157,7 +157,7 @@ def test_actions_that_answer_differently_are_named_with_their_code() -> None:
 
 
 def test_it_is_served_without_a_token() -> None:
-    app = make_app(None, None, auth_uri="", behind=lambda inner: inner)  # type: ignore[arg-type]  # nothing is looked up
+    app = make_app(None, None, auth_uri="", behind=lambda inner: inner)  # nothing is looked up
     environ = {
         "REQUEST_METHOD": "GET",
         "SCRIPT_NAME": "/compute",

@@ -36,7 +36,7 @@ def _built(answers: Candidates, snapshot: ProviderSnapshot) -> list[dict[str, An
         allocations: dict[str, dict[str, int]] = {}
         mappings: dict[str, list[str]] = {}
         for row, slot in zip(rows, answers.slots, strict=True):
-            uuid = snapshot.info[row].uuid  # type: ignore[union-attr]
+            uuid = snapshot.info[row].uuid
             if uuid not in mappings.setdefault(slot.suffix, []):
                 mappings[slot.suffix].append(uuid)
             for class_id, amount in slot.needs:

@@ -58,7 +58,7 @@ def test_the_order_is_the_canonical_one_and_never_changes() -> None:
 def test_a_filter_is_off_until_its_option_is_set_and_the_mandatory_ones_are_on(name: str, option: str | None) -> None:
     assert ROWS[name].enabled(SchedulerSettings()) is (option is None)
     if option:
-        assert ROWS[name].enabled(SchedulerSettings(**{option: True}))  # type: ignore[arg-type]
+        assert ROWS[name].enabled(SchedulerSettings(**{option: True}))
 
 
 def test_disabled_hosts_are_forbidden_always() -> None:

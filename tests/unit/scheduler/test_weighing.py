@@ -31,7 +31,7 @@ def one(values: list[float], minimum: float = NONE, maximum: float = NONE) -> li
 
 def scores(states: list[HostState], *names: str, **asked: object) -> list[float]:
     rows = [registry.WEIGHERS[name] for name in names]
-    ranking = Ranking(rows, request(**asked), states)  # type: ignore[arg-type]
+    ranking = Ranking(rows, request(**asked), states)
     return [float(v) for v in ranking.compute_scores(range(len(states)))[0]]
 
 
@@ -73,7 +73,7 @@ def test_a_scaled_value_is_between_0_and_1_and_keeps_the_order(
 def test_a_score_does_not_depend_on_the_order_of_the_hosts(rows: list[tuple[int, int]], chance: object) -> None:
     states = [state(f"h{n}", free_ram_mb=ram, free_disk_mb=disk) for n, (ram, disk) in enumerate(rows)]
     shuffled = list(states)
-    chance.shuffle(shuffled)  # type: ignore[attr-defined]
+    chance.shuffle(shuffled)
 
     def by_host(these: list[HostState]) -> dict[str, float]:
         totals = Ranking(WEIGHERS, request(), these).compute_scores(range(len(these)))[0]

@@ -27,6 +27,6 @@ def test_their_errors_do_not_reach_whoever_has_committed(tmp_path: Path) -> None
     database = Database(f"sqlite:///{tmp_path}/a.db")
     seen: list[str] = []
     with database.write() as connection:
-        connection.after_commit += [lambda: seen[0], lambda: seen.append("next")]  # type: ignore[list-item]
+        connection.after_commit += [lambda: seen[0], lambda: seen.append("next")]
     assert seen == ["next"]
     database.dispose()

@@ -17,4 +17,4 @@ def guest(uuid: str | None = None, **changes: object) -> GuestSpec:
         "memory_mb": 1024,
         "root_gb": 10,
     }
-    return GuestSpec(**(values | changes))  # type: ignore[arg-type]
+    return GuestSpec(**(values | changes))

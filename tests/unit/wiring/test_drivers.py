@@ -20,9 +20,9 @@ NO_SOURCES: Any = None  # no guest is made here
 def outside(monkeypatch: pytest.MonkeyPatch) -> None:
     """A package with a factory, which is an entry point as well."""
     module = ModuleType("a_hypervisor")
-    module.make = lambda conf, directory, sources: ("made", conf.compute_driver, directory)  # type: ignore[attr-defined]
-    module.number = 3  # type: ignore[attr-defined]
-    module.broken = lambda conf, directory, sources: {"": 0}["libvirt"]  # type: ignore[attr-defined]
+    module.make = lambda conf, directory, sources: ("made", conf.compute_driver, directory)
+    module.number = 3
+    module.broken = lambda conf, directory, sources: {"": 0}["libvirt"]
     monkeypatch.setitem(sys.modules, "a_hypervisor", module)
     entry = EntryPoint("tin", "a_hypervisor:make", drivers.ENTRY_POINTS)
     monkeypatch.setattr(drivers, "entry_points", lambda group: EntryPoints([entry]))

@@ -22,7 +22,7 @@ class FakeRecorder:
     """A workflow recorder that stores each call with the number of the commit it belongs to."""
 
     def __init__(self, faults: Faults) -> None:
-        self.faults, self.seen = faults, []  # type: ignore[var-annotated]
+        self.faults, self.seen = faults, []
         self.refuse: set[str] = set()
 
     def attempt_started(self, connection: Any, run: Run) -> None:

@@ -38,11 +38,11 @@ class OutboxHarness:
     def __init__(self, jumping: AdjustableClock, limit: int = 2) -> None:
         self.wire, self.pool, self.timers, self.clock = RecordingBus(), ManualPool(), ManualTimers(jumping), jumping
         self.agents = {"h1": AgentAddress("a1", 1, True), "h2": AgentAddress("a2", 1, True)}
-        self.outbox = CommandOutbox(self.wire, self.agents.get, self.timers, self.pool, limit=limit)  # type: ignore[arg-type]
+        self.outbox = CommandOutbox(self.wire, self.agents.get, self.timers, self.pool, limit=limit)
 
     def open(self, id_: str, host: str = "h1", epoch: int = 1, row: Any = guest_commands.guest_power) -> bool:
         request = guest_commands.Power(guest_commands.CommandId(CELL, id_, "s", 1, epoch, SERVER, host), "paused")
-        return self.outbox.open((CELL, id_), host, request.ticket.id, row, request, None)  # type: ignore[arg-type]
+        return self.outbox.open((CELL, id_), host, request.ticket.id, row, request, None)
 
     def sent(self) -> list[str]:
         found = [f"{to}:{id_.split('/')[0]}" for to, id_ in self.wire.sent]

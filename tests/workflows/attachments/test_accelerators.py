@@ -114,7 +114,7 @@ def test_without_an_accelerator_service_in_the_catalogue_the_flavor_is_refused(c
         def endpoint(self, types: Any, *_rest: Any) -> str:
             raise EndpointNotFound(service=types[0])
 
-    endpoint = build_endpoint_lookup(Catalogue(), ("accelerator",))  # type: ignore[arg-type]
+    endpoint = build_endpoint_lookup(Catalogue(), ("accelerator",))
     nothing: Any = None
     client = HttpAccelerators(RestClient("accelerator", endpoint, nothing, FixedToken("token")))
     add_accelerators(cloud).process.api = replace(cloud.api, accelerators=client)

@@ -76,7 +76,7 @@ def test_a_request_keeps_its_workflow_as_long_as_it_renews_its_hold(
         for _ in range(23):
             get_stepper().clock.seconds += 0.1  # the database's clock
             advance(0.1)
-        taken.append(cloud.process.conductor.engine.poll())  # type: ignore[union-attr]
+        taken.append(cloud.process.conductor.engine.poll())
         cloud.process.pool.run()
         return create(volumes, *args, **more)
 

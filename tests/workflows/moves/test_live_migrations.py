@@ -61,7 +61,6 @@ def cut_network(cloud: Cloud) -> None:
 
 
 def switch_to_post_copy(cloud: Cloud, server: str) -> None:
-    assert cloud.process.agent is not None
     part = cloud.process.agent._migrations
     part._settings = replace(part._settings, live_migration_permit_post_copy=True)
     control_migration(cloud, server, "force_complete")

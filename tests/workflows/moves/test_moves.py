@@ -50,7 +50,7 @@ def later(cloud: Cloud, seconds: float, *reconcilers: str) -> None:
 
 
 def configure(cloud: Cloud, **options: int) -> None:
-    cloud.settings = replace(cloud.settings, **options)  # type: ignore[arg-type]
+    cloud.settings = replace(cloud.settings, **options)
     cloud.kill(whole=True)
 
 

@@ -155,7 +155,7 @@ def test_a_guest_that_was_never_ours_is_left_alone(cloud: Cloud) -> None:
     host = str(get_live_servers(cloud)[uuid][1].host)
     own = cloud.driver.guests
     stranger = GuestState(ids.new_uuid(), "by-hand", 1)
-    cloud.driver.guests = lambda asked: [*own(asked), *([stranger] if asked == host else [])]  # type: ignore[assignment, method-assign]
+    cloud.driver.guests = lambda asked: [*own(asked), *([stranger] if asked == host else [])]
     assert cloud.rounds.run("guests") == 0
 
 

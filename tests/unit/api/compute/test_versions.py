@@ -26,7 +26,7 @@ def newer(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 def ask(path: str, **headers: str) -> tuple[dict[str, str], Any]:
     """Headers and document of a GET without a token."""
-    app = make_app(None, None, auth_uri="", behind=lambda inner: inner)  # type: ignore[arg-type]  # nothing is looked up
+    app = make_app(None, None, auth_uri="", behind=lambda inner: inner)  # nothing is looked up
     environ = {"REQUEST_METHOD": "GET", "PATH_INFO": path, "wsgi.url_scheme": "http", "HTTP_HOST": "cloud", **headers}
     started: list[Any] = []
     body = b"".join(app(environ, lambda status, fields: started.extend((status, dict(fields)))))

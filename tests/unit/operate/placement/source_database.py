@@ -64,7 +64,7 @@ class SourceDatabase:
         with self._engine.begin() as connection:
             stamps = {"created_at": MOMENT, "updated_at": MOMENT + timedelta(hours=1)}
             done = connection.execute(sa.insert(self.tables[table]), {**stamps, **values})
-            return 0 if table in KEYS else int(done.inserted_primary_key[0])  # type: ignore[index]
+            return 0 if table in KEYS else int(done.inserted_primary_key[0])
 
     def do(self, text: str, **values: Any) -> None:
         """Any statement."""

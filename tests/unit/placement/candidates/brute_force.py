@@ -112,7 +112,7 @@ def _conditions(
     return True
 
 
-def _together(choice, slots, query, api) -> bool:  # type: ignore[no-untyped-def]
+def _together(choice, slots, query, api) -> bool:
     suffixed = [facts.id for facts, (group, _) in zip(choice, slots, strict=True) if group.suffix]
     if not query.nested and any(one.root_id == two.root_id and one != two for one in choice for two in choice):
         return False

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 
 def _uuids(snapshot: ProviderSnapshot, found: Candidates) -> set[tuple[str, ...]]:
-    return {tuple(snapshot.info[row].uuid for row in rows) for rows in found.rows}  # type: ignore[union-attr]
+    return {tuple(snapshot.info[row].uuid for row in rows) for rows in found.rows}
 
 
 fuzz = settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))

@@ -23,7 +23,7 @@ fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(Healt
 
 
 def _uuids(snapshot: ProviderSnapshot, answers: Candidates) -> list[tuple[str, ...]]:
-    return [tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows]  # type: ignore[union-attr]
+    return [tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows]
 
 
 @both_ways

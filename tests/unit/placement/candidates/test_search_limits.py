@@ -61,7 +61,7 @@ def _pools(count: int, *classes: int) -> list[ProviderRecord]:
 
 
 def _groups(count: int, amount: int = 1, **conditions: object) -> tuple[RequestGroup, ...]:
-    return tuple(RequestGroup(f"_{n}", ((1, amount),), **conditions) for n in range(count))  # type: ignore[arg-type]
+    return tuple(RequestGroup(f"_{n}", ((1, amount),), **conditions) for n in range(count))
 
 
 def _beside(count: int, *, isolate: bool = False) -> Query:
@@ -82,7 +82,7 @@ def _uneven(trees: int) -> World:
 
 
 def _unsuffixed(**conditions: object) -> Query:
-    return Query((RequestGroup("", tuple((class_id, 1) for class_id in TEN), **conditions),))  # type: ignore[arg-type]
+    return Query((RequestGroup("", tuple((class_id, 1) for class_id in TEN), **conditions),))
 
 
 def _lists(groups: int, lists: int) -> tuple[frozenset[str], ...]:
@@ -129,7 +129,7 @@ def _names() -> NameTables:
 
 def _checked(snapshot: ProviderSnapshot, api: list[ProviderRecord], query: Query, answers: Candidates) -> int:
     """How many answers there are, after some of them were checked by the rules."""
-    every = [tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows]  # type: ignore[union-attr]
+    every = [tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows]
     assert len(set(every)) == len(every)
     for uuids in every[:: max(1, len(every) // 25)]:
         assert brute_force.is_candidate(api, query, SHARES, uuids)

@@ -19,8 +19,8 @@ fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(Healt
 
 
 def _seen(snapshot: ProviderSnapshot, query: object) -> set[tuple[str, ...]]:
-    answers = search.find(snapshot, query, sharing=SHARES)  # type: ignore[arg-type]
-    return {tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows}  # type: ignore[union-attr]
+    answers = search.find(snapshot, query, sharing=SHARES)
+    return {tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows}
 
 
 def _tree_change(before: list[ProviderRecord], after: list[ProviderRecord]) -> tuple[list[ProviderRecord], set[int]]:

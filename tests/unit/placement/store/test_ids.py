@@ -131,7 +131,7 @@ def test_a_snapshot_knows_the_names_of_what_was_made_while_it_was_read(
         other.writer.run(lambda tx: traits.replace(tx, host, None, ["CUSTOM_X"]))
         other.writer.run(lambda tx: classes.ensure(tx, "CUSTOM_Y"))
         other.stock(host, CUSTOM_Y=1)
-        return read(*arguments)  # type: ignore[arg-type]
+        return read(*arguments)
 
     monkeypatch.setattr(snapshot_queries, "read_trees", late)
     view = store.snapshots.get_current()
