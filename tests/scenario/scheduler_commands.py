@@ -22,21 +22,16 @@ Command = Callable[..., tuple[int, str]]
 def command(here: RunningCloud, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
     """The command line, as the administrator of the cloud: exit code, and what was printed."""
 
-    def client(_arguments: object) -> RestClient:
-        return RestClient("scheduler", BASE + SERVICE, here.transport, FixedToken(here.admin.token))
+    def client(name: str, path: str) -> Callable[[object], RestClient]:
+        return lambda _arguments: RestClient(name, BASE + path, here.transport, FixedToken(here.admin.token))
 
     def run(*words: str) -> tuple[int, str]:
         capsys.readouterr()
-        code = main(words)
-        printed = capsys.readouterr()
-        return code, printed.out + printed.err
-
-    def compute(_arguments: object) -> RestClient:
-        return RestClient("compute", f"{BASE}/compute/v2.1", here.transport, FixedToken(here.admin.token))
+        return main(words), "".join(capsys.readouterr())
 
     monkeypatch.setenv("COLUMNS", "80")
-    monkeypatch.setattr(api_clients, "create_scheduler_client", client)
-    monkeypatch.setattr(api_clients, "create_compute_client", compute)
+    monkeypatch.setattr(api_clients, "create_scheduler_client", client("scheduler", SERVICE))
+    monkeypatch.setattr(api_clients, "create_compute_client", client("compute", "/compute/v2.1"))
     return run
 
 

@@ -12,13 +12,13 @@ from collections import Counter
 import psycopg
 import pytest
 
-from tests.support.stepping import is_stepped
+from tests.support.stepping import get_stepper
 
-_violations = None  # a list while a stepped test runs
+_violations = None  # a list while a test runs
 
 
 def _refuse(action):
-    if _violations is None or threading.current_thread() is not threading.main_thread():
+    if _violations is None or not get_stepper() or threading.current_thread() is not threading.main_thread():
         return
     if any(frame.f_code.co_name == "_find_and_load" for frame, _ in traceback.walk_stack(None)):
         return  # some libraries probe the system when they are imported
@@ -48,9 +48,9 @@ _guard(time, "sleep", "sleep")
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item):
+def pytest_runtest_call():
     global _violations
-    _violations = found = [] if is_stepped(item) else None
+    _violations = found = []
     try:
         result = yield
     finally:

@@ -4,7 +4,6 @@ The stepped tests of a module share one Stepper, because they share the module's
 """
 
 import itertools
-import re
 import sqlite3
 import time
 import zlib
@@ -21,12 +20,11 @@ from kilonova.core.concurrency import runtime
 from tests.support.clock import AdjustableClock
 from tests.support.seeds import RANDOM
 from tests.support.stepper import Stepper
-from tests.support.tiers import get_tier
+from tests.support.tiers import get_tier, tier_of
 
 _UPTIME = 100_000.0  # seconds: no real monotonic clock starts at 0
 _BEHIND = 60.0  # seconds, so that a test that compares with the real time fails always, not by chance
 _SLOW = pytest.StashKey[bool]()
-_ON_SERVER = re.compile(r"[\[-](postgresql|mariadb|rabbitmq|zsh|fish)")
 _REPLACED = {
     "kilonova.conf.load._detect_my_ip": lambda: "127.0.0.1",  # these two would open a socket
     "kilonova.virt.simulated.console_server.ConsoleServer.get_port": lambda _self: 5900,
@@ -47,6 +45,7 @@ def is_stepped(item):
     return item.stash.get(_SLOW, False) or (get_tier(item) == "fast" and not item.get_closest_marker("smoke"))
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_itemcollected(item):
     """Move slow tests to the second tier, except for a sample. They stay stepped, unless they need more than time."""
     if item.config.getoption("--tier") == ["fast"] and item.config.args_source == item.config.ArgsSource.ARGS:
@@ -54,7 +53,7 @@ def pytest_itemcollected(item):
     slow = min(item.iter_markers("slow"), key=lambda mark: "sample" in mark.kwargs, default=None)
     if slow and (slow.args or slow.kwargs.keys() - {"sample"}):
         raise pytest.UsageError(f"{item.nodeid}: write slow or slow(sample=N)")
-    if slow and not any(map(item.get_closest_marker, ("integration", "full"))) and not _ON_SERVER.search(item.name):
+    if slow and tier_of(item, ()) == "fast":
         number = next(_case_numbers[id(slow)])
         if "sample" not in slow.kwargs or number % slow.kwargs["sample"]:
             item.stash[_SLOW] = True
@@ -93,16 +92,16 @@ def pytest_runtest_setup(item):
         ids.seed(zlib.crc32(item.nodeid.encode()))
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_teardown(item, nextitem):
-    """End the module's fixtures also before a test of the other kind, which needs a cloud of its own."""
-    same_module = nextitem is not None and nextitem.path == item.path
-    with ExitStack() as stack:
-        if not same_module or is_stepped(nextitem) != is_stepped(item):
-            stack.push(_installed)
-            if same_module:
-                stack.callback(item.session._setupstate.teardown_exact, item.getparent(pytest.Module).parent)
-        return (yield)
+    """End the module's fixtures, then its Stepper, then the session's. A test of the other kind gets new ones."""
+    if nextitem is None or nextitem.path != item.path or is_stepped(nextitem) != is_stepped(item):
+        keep_only = item.session._setupstate.teardown_exact
+        try:
+            with _installed:
+                keep_only(item.getparent(pytest.Module).parent)
+        finally:
+            keep_only(nextitem)
 
 
 def _get_julian_day(_now):

@@ -305,11 +305,7 @@ class Cloud:
         """Run one round of pending work and return whether all workflows have finished."""
         p = self.process
         with preserved():
-            service_context()
-            if not self.recovered:
-                p.conductor.engine.recover()
-                self.recovered = True
-            self.beat()
+            self._begin_round()
             if p.pool.run() or p.conductor.engine.poll() or self.pump():
                 return False
             if any(end_holds(*found) for found in self.databases()):  # no request runs here
@@ -322,19 +318,20 @@ class Cloud:
                 p.conductor.engine.sweep()
         return False
 
-    def settle(self) -> None:
-        """Run all pending workflows to completion."""
-        self.run()
+    def _begin_round(self) -> None:
+        service_context()
+        if not self.recovered:
+            self.process.conductor.engine.recover()
+            self.recovered = True
+        self.beat()
+
+    settle = run
 
     def work(self) -> None:
         """Run what can run now; time does not move."""
         p = self.process
         with preserved():
-            service_context()
-            if not self.recovered:
-                p.conductor.engine.recover()
-                self.recovered = True
-            self.beat()
+            self._begin_round()
             while p.pool.run() or p.conductor.engine.poll() or self.pump():
                 pass
 
@@ -377,9 +374,6 @@ class _CloudFaultyDatabase(FaultyDatabase):
     def write(self) -> Any:
         self._faults = self._cloud.faults
         return super().write()
-
-    def dispose(self) -> None:
-        self._database.dispose()
 
 
 @cache

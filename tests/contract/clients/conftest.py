@@ -5,11 +5,17 @@ method without a case. Cases state statuses and fields as literals, and delete w
 """
 
 import functools
+import os
 from contextlib import ExitStack
 
 import pytest
 
 from tests.contract.clients.service_clients import open_contract_cloud
+
+
+def pytest_itemcollected(item):
+    if os.environ.get("KILONOVA_TEST_OPENSTACK"):  # real services need sockets and real time
+        item.add_marker("integration")
 
 
 @pytest.fixture(scope="module")

@@ -22,7 +22,6 @@ from tests.deploy.balancer import Balancer
 from tests.rabbitmq import free_ports, remove_queues
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow(sample=2)
 URL = "rabbit://user:hidden@127.0.0.1:5672/vhost"
 QUESTION = calls.GetConsoleOutput("h1", "s1")
 CHOICE = calls.SelectDestinations(RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1)), ("s",))
