@@ -75,6 +75,11 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("variant", ["stepped", pytest.param("threads", marks=pytest.mark.integration)])
 
 
+def pytest_collection_modifyitems(items):
+    """Drop the stepped variant of a case on a database server: it would repeat the one with threads."""
+    items[:] = [item for item in items if is_stepped(item) or "stepped" not in item.name.partition("[")[2]]
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
     if is_stepped(item) and not _steppers:

@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from kilonova.all_in_one.up_process import CloudRouter
 from kilonova.conductor import reconciler_loop, reconcilers
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
 from tests.databases import CLOUD, CloudDatabases
@@ -178,8 +177,7 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     follow("restore files")
     follow(f"restore {kind}")
     with start_cloud(tmp_path / "state", cloud_databases, config=config) as after:
-        assert isinstance(after.cloud.app, CloudRouter)
-        repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
+        repairs = ReconcilerLoop(after.cloud.app.main.current.api)
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.
         wait_until_idle(after, lambda: repairs.run("stuck_boots"))
         for _ in range(4):
