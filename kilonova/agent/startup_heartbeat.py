@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Callable
-from contextlib import ExitStack, closing
-from functools import partial
+from contextlib import closing
 from pathlib import Path
 
 from kilonova.agent.persistent_state import FILE_NAME, AgentState
@@ -14,9 +12,12 @@ from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat
 from kilonova.bus.interface import Bus
 from kilonova.core import host_faults
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
+
+_TASK = "agent-startup-heartbeat"
 
 
 class StartupHeartbeat:
@@ -29,25 +30,29 @@ class StartupHeartbeat:
     """
 
     def __init__(self, open_bus: Callable[[], Bus], directory: Path, interval: float) -> None:
-        self._open_bus, self._interval, self._closed = open_bus, interval, threading.Event()
-        beat = _build_heartbeat(directory)
-        self.has_hosts = beat is not None
-        if beat is not None:
-            threads.start("agent-startup-heartbeat", partial(self._loop, beat))
+        self._open_bus, self._beat = open_bus, _build_heartbeat(directory)
+        self._bus: Bus | None = None
+        self._periodic = PeriodicTasks([Task(_TASK, interval, self._send)], log_failure)
+        self.has_hosts = self._beat is not None
+        if self.has_hosts:
+            self._periodic.start()
 
     def close(self) -> None:
-        """Send no further heartbeats."""
-        self._closed.set()
+        """Send no further heartbeats. The thread closes the bus, because it may be waiting for a reply."""
+        self._beat = None
+        self._periodic.run_soon(_TASK)
 
-    def _loop(self, beat: AgentHeartbeat) -> None:
-        with ExitStack() as stack:
-            bus: Bus | None = None
-            while not self._closed.wait(self._interval):
-                try:
-                    bus = bus or stack.enter_context(closing(self._open_bus()))
-                    bus.call(calls.agent_beat, beat)
-                except Exception as error:  # the start itself reports a wrong configuration or a broker that is down
-                    LOG.debug("A heartbeat during the start failed: %s", error)
+    def _send(self) -> None:
+        if (beat := self._beat) is None:
+            self._periodic.stop(0)
+            if self._bus:
+                self._bus.close()
+            return
+        try:
+            self._bus = self._bus or self._open_bus()
+            self._bus.call(calls.agent_beat, beat)
+        except Exception as error:  # the start itself reports a wrong configuration or a broker that is down
+            LOG.debug("A heartbeat during the start failed: %s", error)
 
 
 def _build_heartbeat(directory: Path) -> AgentHeartbeat | None:

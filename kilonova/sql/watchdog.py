@@ -21,7 +21,8 @@ from sqlalchemy.engine import URL
 from sqlalchemy.pool import NullPool
 
 from kilonova.core import clock
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
+from kilonova.sql.transient_errors import log_failure
 from kilonova.sql.urls import create_engine, mask_password
 
 LOG = logging.getLogger(__name__)
@@ -57,7 +58,7 @@ class Watchdog:
         self._in_use: dict[int, tuple[float, _Socket]] = {}  # id() of a connection's `info` → since when, its socket
         self._periodic: list[Callable[[], None]] = []
         self._lock = threading.Lock()
-        self._stopped: threading.Event | None = None
+        self._runner: PeriodicTasks | None = None
 
     def attach(self, engine: sa.Engine, periodic: Callable[[], None]) -> None:
         """Watch an engine. Call this before other listeners use its connections.
@@ -73,9 +74,9 @@ class Watchdog:
     def stop(self) -> None:
         """Stop the watchdog thread. It restarts when a connection is next used."""
         with self._lock:
-            if self._stopped is not None:
-                self._stopped.set()
-                self._stopped = None
+            if self._runner is not None:
+                self._runner.stop(0)
+                self._runner = None
 
     def check_not_hung(self) -> None:
         """Raise SQLAlchemy's TimeoutError while the server hangs."""
@@ -85,7 +86,7 @@ class Watchdog:
     def begin_use(self, pooled: Any) -> None:
         """Watch a connection of the pool from now on."""
         self._in_use[id(pooled.info)] = clock.monotonic(), pooled.info[_SOCKET]
-        if self._stopped is None:
+        if self._runner is None:
             self._start()
 
     def end_use(self, pooled: Any) -> None:
@@ -122,17 +123,17 @@ class Watchdog:
 
     def _start(self) -> None:
         with self._lock:
-            if self._stopped is None:
-                self._stopped = stopped = threading.Event()
-                threads.start("database-watch", lambda: self._run(stopped))
+            if self._runner is None:
+                runner = PeriodicTasks([Task("database-watch", _INTERVAL, self._run)], log_failure)
+                runner.start()
+                self._runner = runner
 
-    def _run(self, stopped: threading.Event) -> None:
-        while not stopped.wait(_INTERVAL):
-            for function in self._periodic:
-                function()
-            oldest = min((since for since, _ in list(self._in_use.values())), default=None)
-            if self.hangs or (oldest is not None and clock.monotonic() - oldest > PROBE_AFTER):
-                self._check()
+    def _run(self) -> None:
+        for function in self._periodic:
+            function()
+        oldest = min((since for since, _ in list(self._in_use.values())), default=None)
+        if self.hangs or (oldest is not None and clock.monotonic() - oldest > PROBE_AFTER):
+            self._check()
 
     def _check(self) -> None:
         self._set_hung(hangs=not self._accepts_connection())

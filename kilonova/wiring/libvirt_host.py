@@ -5,7 +5,6 @@ from __future__ import annotations
 import fcntl
 import logging
 import os
-import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
 from functools import partial
@@ -16,8 +15,9 @@ from kilonova.agent.persistent_state import AgentState
 from kilonova.bus.adoption import AdoptHost, adopt_host
 from kilonova.bus.interface import Bus
 from kilonova.conf.load import ConfigError
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.sql.transient_errors import log_failure
 from kilonova.virt.driver import HypervisorUnreachable, Sources
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host import compute_id, python_binding
@@ -112,9 +112,9 @@ def _delete_agent_state(directory: Path) -> None:
 
 def create_parts(host: Hypervisor, directory: Path, bus: Bus) -> list[Any]:
     """Return the parts of an agent process that only a libvirt host has."""
-    stopped = threading.Event()
-    repair = partial(threads.start, "bandwidth", partial(bandwidth.run_repair_loop, host, stopped))
-    return [HostGuard(host, directory, bus), Part(repair, stopped.set)]
+    task = Task("bandwidth", bandwidth.REPAIR_SECONDS, partial(bandwidth.repair, host), first=0)
+    repair = PeriodicTasks([task], log_failure)
+    return [HostGuard(host, directory, bus), Part(repair.start, partial(repair.stop, 0))]
 
 
 class HostGuard:
@@ -122,30 +122,30 @@ class HostGuard:
 
     def __init__(self, host: Hypervisor, directory: Path, bus: Bus) -> None:
         self._host, self._directory, self._bus = host, directory, bus
-        self._stopped = threading.Event()
+        self._periodic = PeriodicTasks([Task("takeover", _POLL_SECONDS, self._check_finish)], log_failure)
         self._lock: int | None = None
 
     def start(self) -> None:
         self._lock = os.open(self._directory, os.O_RDONLY)
         with suppress(OSError):  # some network file systems cannot lock a directory
             fcntl.flock(self._lock, fcntl.LOCK_SH)
-        if self._host.adopted and not self._host.adopted.is_permanent:
-            threads.start("takeover", partial(self._await_finish, self._host.adopted))
+        self._periodic.start()
 
     def stop(self) -> None:
-        self._stopped.set()
+        self._periodic.stop(0)
         if self._host.adopted:
             self._host.adopted.unlock_if_unchanged()
         if self._lock is not None:
             os.close(self._lock)
 
-    def _await_finish(self, adopted: AdoptedHost) -> None:
-        while not (self._stopped.wait(_POLL_SECONDS) or adopted.is_permanent):
-            try:
-                if self._bus.call(adopt_host, AdoptHost(self._host.name, str(self._host.node_uuid))).finished:
-                    adopted.make_permanent()
-            except (KilonovaError, OSError) as error:
-                LOG.debug("It is unknown whether the takeover is finished: %s", error)
+    def _check_finish(self) -> None:
+        try:
+            if self._host.adopted is None or self._host.adopted.is_permanent:
+                self._periodic.stop(0)
+            elif self._bus.call(adopt_host, AdoptHost(self._host.name, str(self._host.node_uuid))).finished:
+                self._host.adopted.make_permanent()
+        except (KilonovaError, OSError) as error:
+            LOG.debug("It is unknown whether the takeover is finished: %s", error)
 
 
 def release(conf: Any, *, dry_run: bool) -> tuple[int, list[HostObstacle]]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import threading
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from types import SimpleNamespace
@@ -115,7 +114,7 @@ def test_the_cache_deletes_no_file_of_nova_and_those_of_earlier_releases_are_our
     image_cache_records.add_legacy_files(host)
     later = old_file(host, ids.new_uuid())
     image_cache_records.add_legacy_files(host)
-    image_cache.run_cleanup_loop(host, threading.Event())
+    image_cache.remove_interrupted(host)
     image_cache.remove_unused(host)
     assert [path for path in (*novas, *earlier, later) if path.exists()] == [*novas, later]
 
@@ -145,7 +144,7 @@ def test_report_only_mode_deletes_no_image_file_or_tap(hosts, host, caplog):
     for report_only in (True, False):
         cleaner = with_settings(host, report_only=report_only)
         orphans.sweep(cleaner)
-        image_cache.run_cleanup_loop(cleaner, threading.Event())
+        image_cache.remove_interrupted(cleaner)
         image_cache.remove_unused(cleaner)
         assert [*(path.exists() for path in (cached, *partial)), bool(interfaces.list_taps(host))] == [report_only] * 4
     assert caplog.text.count("report_only") == 4

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -70,7 +69,7 @@ def test_an_image_is_loaded_once_and_kept_while_a_disk_needs_it(
 
     for name in (f"{image_cache.get_name(used.id)}.part", f"{image_cache.get_name(recent.id)}.lock"):
         (host.instances_path / "_base" / name).touch()
-    image_cache.run_cleanup_loop(host, threading.Event())
+    image_cache.remove_interrupted(host)
     assert not list(host.instances_path.glob("_base/*.*"))
 
 

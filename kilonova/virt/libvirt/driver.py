@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -11,6 +10,8 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.concurrency import threads
 from kilonova.core.concurrency.bounded_call import BoundedCall
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
+from kilonova.sql.transient_errors import log_failure
 from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import Changed, GuestState, HostUnknown, HypervisorUnreachable
 from kilonova.virt.health_details import HostFault
@@ -146,7 +147,7 @@ class LibvirtDriver:
             for query in _HOST_QUERIES
         }
         self._last_results: dict[tuple[str, object], Any] = {}
-        self._closed = threading.Event()
+        self._periodic: list[PeriodicTasks] = []
         for name in self._hosts:
             _wrap_call(nova_domains.check_absent)(self, name)
         for host in self._hosts.values():
@@ -157,8 +158,12 @@ class LibvirtDriver:
             _wrap_call(keys.sweep)(self, host.name)
             self._call(host.name, lambda each: guest_list.get(each).load())
             self.usage([host.name])  # so that there is a result to fall back to
-            ceph_startup.start(host, self._closed)
-            threads.start(f"image-cache-{host.name}", partial(image_cache.run_cleanup_loop, host, self._closed))
+            self._start_tasks(ceph_startup.start(host) + image_cache.create_cleanup_tasks(host))
+            threads.start(f"image-cache-{host.name}", partial(image_cache.remove_interrupted, host))
+
+    def _start_tasks(self, tasks: list[Task]) -> None:
+        self._periodic.append(PeriodicTasks(tasks, log_failure))
+        self._periodic[-1].start()
 
     def hypervisor(self, host: str) -> Hypervisor:
         """Return the Hypervisor of a host name. Raises HostUnknown."""
@@ -170,7 +175,8 @@ class LibvirtDriver:
         return self._query_with_fallback(self.hosts()[0], resources.get_capabilities)
 
     def close(self) -> None:
-        self._closed.set()
+        for tasks in self._periodic:
+            tasks.stop(0)  # they may hang with libvirt or the storage
         for name, host in self._hosts.items():
             self._watchers[name].close()
             host.connection.close()
@@ -178,7 +184,7 @@ class LibvirtDriver:
     def watch(self, changed: Changed) -> None:
         for name, watcher in self._watchers.items():
             watcher.start(changed)
-            self._probes[name].start(self._closed)
+            self._start_tasks(self._probes[name].create_tasks())
 
     def silent_hosts(self) -> Collection[str]:
         return [host for host, fault in self.host_faults().items() if fault != "full"]

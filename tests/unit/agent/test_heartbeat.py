@@ -257,6 +257,7 @@ def test_an_agent_whose_start_hangs_is_up_and_gets_no_servers(cloud, agent, driv
         again.start()
         stack.callback(again.stop)
         wait_until(lambda: status(cloud) == (None, False, None))  # although the earlier heartbeats go on
+    wait_until(lambda: bus.close.called)
 
 
 @pytest.mark.integration

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-import threading
 from collections.abc import Callable
 from typing import Final
 
 from kilonova.core import clock
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import Task
 from kilonova.disk_images import files
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.health_details import HostFault
@@ -37,14 +36,12 @@ class _Probe:
         since = self._since
         return 0.0 if since is None else clock.monotonic() - since
 
-    def repeat(self, interval: float, closed: threading.Event) -> None:
-        """Run the check until `closed` is set."""
-        while not closed.is_set():
-            self._since = clock.monotonic() if self._since is None else self._since
-            if passed := self._check():
-                self._since = None
-            self.has_failed = not passed
-            closed.wait(interval)
+    def run(self) -> None:
+        """Run the check once."""
+        self._since = clock.monotonic() if self._since is None else self._since
+        if passed := self._check():
+            self._since = None
+        self.has_failed = not passed
 
 
 class HostProbes:
@@ -55,11 +52,10 @@ class HostProbes:
         self._libvirt, self._storage = _Probe(self._list_domains), _Probe(self._stat_storage)
         self._full_since: float | None = None
 
-    def start(self, closed: threading.Event) -> None:
-        """Start the threads, which end when `closed` is set."""
-        interval = min(_MAX_INTERVAL, self._patience / 10)
-        threads.start(f"libvirt-probe-{self._host.name}", lambda: self._libvirt.repeat(interval, closed))
-        threads.start(f"storage-probe-{self._host.name}", lambda: self._storage.repeat(interval, closed))
+    def create_tasks(self) -> list[Task]:
+        """Return the periodic tasks that run the probes."""
+        interval, probes = min(_MAX_INTERVAL, self._patience / 10), {"libvirt": self._libvirt, "storage": self._storage}
+        return [Task(f"{name}-probe-{self._host.name}", interval, probe.run, first=0) for name, probe in probes.items()]
 
     def is_listing_blocked(self) -> bool:
         """Return whether libvirt is late with the list of domains, as it is while it holds the lock of one."""

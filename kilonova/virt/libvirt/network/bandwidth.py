@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 import subprocess
-import threading
 from collections.abc import Sequence
 from typing import Final
 
@@ -24,12 +23,12 @@ from kilonova.virt.libvirt.network import bindings, os_vif_ports
 LOG = logging.getLogger(__name__)
 
 OVS_VSCTL: Final = ("ovs-vsctl", "--timeout=60")
+REPAIR_SECONDS: Final = 60.0
 
 _COLUMNS: Final = ("ingress_policing_rate", "ingress_policing_burst")
 _MAX_RATE: Final = 34_000_000  # kbit/s; Open vSwitch 3.1 keeps bytes a second in 32 bits
 _MAX_BURST: Final = 4_000_000  # kbit, for the same reason
 _NO_LIMIT: Final = (0, 0)
-_REPAIR_SECONDS: Final = 60.0
 _QOS_OWNER: Final = "external-ids:owner=kilonova"
 
 
@@ -49,21 +48,14 @@ def release(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
 
 
 def repair(host: Hypervisor) -> None:
-    """Limit the ports of running guests that have lost their limit, or never got it."""
-    for domain, record in domains.list_with_records(host):
-        if domain.ID() != -1:
-            _limit_ports(host, record.spec, record.spec.vifs, renew=False)
-
-
-def run_repair_loop(host: Hypervisor, stopped: threading.Event) -> None:
-    """Call `repair` periodically. The QoS extension of Neutron's agent resets the limit of ports without a policy."""
-    while not stopped.is_set():
-        try:
-            with errors.translate(host.name), host.connection.lease():
-                repair(host)
-        except KilonovaError as error:
-            LOG.info("The bandwidth limits on %s cannot be checked now: %s", host.name, error)
-        stopped.wait(_REPAIR_SECONDS)
+    """Limit running guests' ports that lack their limit. Neutron's QoS extension resets ports without a policy."""
+    try:
+        with errors.translate(host.name), host.connection.lease():
+            for domain, record in domains.list_with_records(host):
+                if domain.ID() != -1:
+                    _limit_ports(host, record.spec, record.spec.vifs, renew=False)
+    except KilonovaError as error:
+        LOG.info("The bandwidth limits on %s cannot be checked now: %s", host.name, error)
 
 
 def protect_inbound_limit(host: Hypervisor, spec: GuestSpec, tap: str) -> None:

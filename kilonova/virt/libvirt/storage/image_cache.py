@@ -13,11 +13,11 @@ import logging
 import os
 import re
 import shutil
-import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from kilonova.core.concurrency.periodic import Task
 from kilonova.disk_images import checks, download, files, qemu_img
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.privileged import as_root
@@ -113,16 +113,23 @@ def _list_files(host: Hypervisor) -> list[str]:
     return [name for name in names if get_path(host, name).exists()]
 
 
-def run_cleanup_loop(host: Hypervisor, closed: threading.Event) -> None:
-    """Delete interrupted downloads, then periodically delete unused images until `closed` is set."""
-    for name in filter(_ID.fullmatch, image_cache_records.list_names(host)):
-        _delete_partial_files(host, name)
-    interval = host.settings.image_cache_interval
-    while interval >= 0 and not closed.wait(interval or _MIN_AGE):
+def create_cleanup_tasks(host: Hypervisor) -> list[Task]:
+    """Return the task that periodically deletes unused images, unless it is switched off."""
+
+    def clean() -> None:
         try:
             remove_unused(host)
         except OSError as error:
             LOG.warning("Failed to remove unused images on %s; will retry: %s", host.name, error)
+
+    interval = host.settings.image_cache_interval
+    return [Task(f"image-cache-{host.name}", interval or _MIN_AGE, clean)] if interval >= 0 else []
+
+
+def remove_interrupted(host: Hypervisor) -> None:
+    """Delete what interrupted downloads have left."""
+    for name in filter(_ID.fullmatch, image_cache_records.list_names(host)):
+        _delete_partial_files(host, name)
 
 
 def _delete_partial_files(host: Hypervisor, name: str) -> None:

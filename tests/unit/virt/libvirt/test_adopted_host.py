@@ -1,6 +1,7 @@
 """The lock that keeps nova-compute from starting on an adopted host."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from kilonova.virt.libvirt.host import compute_id
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
 from kilonova.virt.libvirt.nova import adoption
 from kilonova.wiring import libvirt_host
+from tests.support.waiting import advance
 from tests.unit.virt.libvirt.sample_domains import HOST
 
 NODE = "0123abcd-4567-4000-8000-000000000001"
@@ -46,3 +48,13 @@ def test_a_host_is_not_given_back_while_its_agent_runs(tmp_path):
     guard.stop()
     with libvirt_host._excluding_agent(tmp_path):
         pass
+
+
+def test_the_lock_outlasts_the_agent_once_the_takeover_is_finished(tmp_path):
+    host = replace(HOST, node_uuid=NODE, adopted=AdoptedHost.create(tmp_path, "node", NODE))
+    bus = Mock(call=Mock(side_effect=[OSError(), Adoption(), Adoption(finished=True)]))
+    guard = libvirt_host.HostGuard(host, tmp_path, bus)
+    guard.start()
+    advance(100)
+    guard.stop()
+    assert (bus.call.call_count, can_nova_start(tmp_path)) == (3, False)

@@ -72,7 +72,7 @@ def test_a_repair_restores_the_limit_of_running_guests_and_keeps_a_stricter_one(
     for run, written in ((-1, []), (1, expected)):
         guests = [(Mock(ID=Mock(return_value=run)), record)]
         monkeypatch.setattr(bandwidth.domains, "list_with_records", Mock(return_value=guests))
-        bandwidth.run_repair_loop(switch.host, MagicMock(is_set=Mock(side_effect=[False, True])))
+        bandwidth.repair(switch.host)
         assert switch.written == written
 
 

@@ -6,13 +6,12 @@ The last figures are in a file, with which the agent can also start during an ou
 from __future__ import annotations
 
 import logging
-import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from kilonova.conf.load import ConfigError
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency.periodic import Task
 from kilonova.disk_images import files
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage.ceph import cluster
@@ -31,13 +30,13 @@ def get(host: Hypervisor) -> tuple[int, int]:
     return int(total), int(free)
 
 
-def watch(host: Hypervisor, closed: threading.Event) -> None:
-    """Read the figures now, and then periodically until `closed` is set, if the host uses Ceph.
+def watch(host: Hypervisor) -> list[Task]:
+    """Read the figures now, and return the task that reads them again, if the host uses Ceph.
 
     Raises ConfigError if the host has never reached its pool.
     """
     if not host.settings.uses_ceph:
-        return
+        return []
     try:
         _refresh(host)
     except OSError as error:
@@ -45,12 +44,11 @@ def watch(host: Hypervisor, closed: threading.Event) -> None:
             raise ConfigError(f"[libvirt] images_type = rbd does not work: {error}. {ADVICE}") from error
         LOG.warning("Host %s starts, but cannot create or start guests in Ceph: %s. %s", host.name, error, ADVICE)
 
-    def loop() -> None:
-        while not closed.wait(_INTERVAL_S):
-            with suppress(OSError):  # `open_pool` logs it
-                _refresh(host)
+    def refresh() -> None:
+        with suppress(OSError):  # `open_pool` logs it
+            _refresh(host)
 
-    threads.start(f"ceph-capacity-{host.name}", loop)
+    return [Task(f"ceph-capacity-{host.name}", _INTERVAL_S, refresh)]
 
 
 def _refresh(host: Hypervisor) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-import threading
 
+from kilonova.core.concurrency.periodic import Task
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage.ceph import capacity, rbd_snapshots
@@ -12,11 +12,12 @@ from kilonova.virt.libvirt.storage.ceph import capacity, rbd_snapshots
 LOG = logging.getLogger(__name__)
 
 
-def start(host: Hypervisor, closed: threading.Event) -> None:
-    """Check the host's access to Ceph, and start its background work until `closed` is set. Raises ConfigError."""
-    capacity.watch(host, closed)
+def start(host: Hypervisor) -> list[Task]:
+    """Check the host's access to Ceph, resume interrupted work, and return its periodic tasks. Raises ConfigError."""
+    tasks = capacity.watch(host)
     _check_secret(host)
     rbd_snapshots.finish_interrupted(host)
+    return tasks
 
 
 def _check_secret(host: Hypervisor) -> None:
