@@ -73,6 +73,7 @@ class Production:
 def production():
     with closing(Production()) as listener:
         yield listener
+    assert listener.connections == 0
 
 
 @pytest.fixture(scope="module")
@@ -108,13 +109,19 @@ def nova(tmp_path_factory, production):
 
 @pytest.fixture(scope="module")
 def twin(nova, tmp_path_factory):
-    """The twin. Tests change it, and the last ones reset and restart it."""
+    """The twin. A test that changes it uses `reset_twin`."""
     with closing(TwinCloud(tmp_path_factory.mktemp("twin") / "state")) as cloud:
         own = cloud.state_dir.with_name("own.conf")
         own.write_text("[quota]\nserver_groups = 88\n")
         cloud.banner = cloud.start(*nova.list_options(nova.conf), "--config-file", own)
         cloud.copied = describe(cloud)
         yield cloud
+
+
+@pytest.fixture
+def reset_twin(twin):
+    yield
+    twin.kilonova("reset")
 
 
 @pytest.fixture
@@ -217,7 +224,7 @@ def test_pinned_cpus_reserved_pages_and_used_devices_count(twin, flavor, fits):
     assert twin.ask("capacity", "--flavor", flavor)["fits"] == fits
 
 
-def test_new_servers_get_the_free_devices_and_are_explained(twin):
+def test_new_servers_get_the_free_devices_and_are_explained(twin, reset_twin):
     image, network = twin.get("/v2/images", "image")["images"][0], twin.get("/v2.0/networks", "network")["networks"][0]
     body = {"name": "new", "flavorRef": "gpu", "imageRef": image["id"], "networks": [{"uuid": network["id"]}]}
     for status in ("ACTIVE", "ACTIVE", "ERROR"):
@@ -228,7 +235,7 @@ def test_new_servers_get_the_free_devices_and_are_explained(twin):
     assert "simulate --server" in twin.output("explain", "on-volume")
 
 
-def test_an_unconfirmed_resize_can_be_reverted(nova, twin):
+def test_an_unconfirmed_resize_can_be_reverted(nova, twin, reset_twin):
     (server,) = nova.find_servers("nova", "verify_resize")
     shown = twin.act(server, {"revertResize": None}, "ACTIVE")
     assert (shown["OS-EXT-SRV-ATTR:host"], shown["flavor"]["original_name"]) == ("sim-0001", "m1.tiny")
@@ -236,7 +243,7 @@ def test_an_unconfirmed_resize_can_be_reverted(nova, twin):
     assert allocation["resources"]["MEMORY_MB"] == shown["flavor"]["ram"]
 
 
-def test_a_volume_backed_server_moves_without_a_root_disk_and_is_deleted_with_its_volumes(twin):
+def test_a_volume_backed_server_moves_without_a_root_disk_and_is_deleted_with_its_volumes(twin, reset_twin):
     (server,) = find(twin, "on-volume")
     moved = twin.act(server["id"], {"os-migrateLive": {"host": None, "block_migration": "auto"}}, "ACTIVE")
     assert moved["OS-EXT-SRV-ATTR:host"] != server["OS-EXT-SRV-ATTR:host"]
@@ -248,7 +255,7 @@ def test_a_volume_backed_server_moves_without_a_root_disk_and_is_deleted_with_it
     wait_until(lambda: twin.get(f"/v2.0/ports?device_id={server['id']}", "network")["ports"] == [])
 
 
-def test_a_drain_keeps_servers_in_their_cell(twin):
+def test_a_drain_keeps_servers_in_their_cell(twin, reset_twin):
     plan = twin.output("host", "drain", "--plan", "sim-0101")  # the cell's other host is down
     assert ("plain-" in plan, "sim-000" in plan) == (True, False)
     before = {key for key, (status, host) in describe(twin)[0].items() if (status, host) == ("ACTIVE", DISABLED)}
@@ -258,7 +265,7 @@ def test_a_drain_keeps_servers_in_their_cell(twin):
     assert {after[key] for key in before} <= {("ACTIVE", "sim-0001"), ("ACTIVE", WITH_HARDWARE)}
 
 
-def test_servers_are_evacuated_from_the_down_host_and_unshelved(nova, twin):
+def test_servers_are_evacuated_from_the_down_host_and_unshelved(nova, twin, reset_twin):
     evacuated = twin.act(nova.find_servers("nova_cell2", "plain%", DOWN)[0], {"evacuate": {}}, "SHUTOFF")
     assert evacuated["OS-EXT-SRV-ATTR:host"] == "sim-0101"
     twin.act(find(twin, "shelved_offloaded")[0]["id"], {"unshelve": None}, "ACTIVE")
@@ -297,7 +304,7 @@ def test_a_detached_start_names_a_missing_file_in_one_line(tmp_path):
     assert (done.returncode, "no.conf" in line) == (1, True)
 
 
-def test_a_reset_returns_to_the_copy_whose_resize_can_be_confirmed(nova, twin):
+def test_a_reset_returns_to_the_copy_whose_resize_can_be_confirmed(nova, twin, reset_twin):
     twin.act(nova.find_servers("nova", "active")[0], {"os-stop": None}, "SHUTOFF")
     twin.kilonova("reset")
     assert describe(twin) == twin.copied
@@ -309,13 +316,13 @@ def test_a_reset_returns_to_the_copy_whose_resize_can_be_confirmed(nova, twin):
 
 
 def test_production_is_contacted_only_with_use_cell_mappings(nova, twin, production, refuse):
-    """It comes late, so that it also covers what the other tests have done in the twin."""
     assert len(twin.list_servers()) > 190
     options = nova.list_options(nova.conf, cells=("cell0", "cell1"))
     assert "--cell-database cell2=URL" in refuse(*options)
     assert production.connections == 0
     assert production.address in refuse(*options, "--use-cell-mappings")
     assert production.connections > 0
+    production.connections = 0
 
 
 @pytest.mark.full
