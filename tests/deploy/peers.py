@@ -41,7 +41,9 @@ max_pool_size = 2
 # Each of its eight threads can need two connections at once.
 max_overflow = 14
 [api]
-auth_strategy = keystone
+auth_strategy = {strategy}
+"""
+_AUTHTOKEN = """
 [keystone_authtoken]
 www_authenticate_uri = {identity}
 auth_type = password
@@ -51,17 +53,6 @@ password = service-secret
 project_name = service
 user_domain_id = default
 project_domain_id = default
-"""
-_ALONE = """
-[DEFAULT]
-log_file = {directory}/placement.log
-[placement_database]
-connection = {database}
-max_pool_size = 2
-# Each of its eight threads can need two connections at once.
-max_overflow = 14
-[api]
-auth_strategy = noauth2
 """
 _GUNICORN = """
 import sys
@@ -130,7 +121,8 @@ def placement(directory: Path, database: str, port: int, identity: str) -> Proce
     """OpenStack's Placement, below `/placement`."""
     directory.mkdir()
     file = directory / "placement.conf"
-    file.write_text(_PLACEMENT.format(directory=directory, database=database, identity=identity))
+    options = _PLACEMENT.format(directory=directory, database=database, strategy="keystone")
+    file.write_text(options + _AUTHTOKEN.format(identity=identity))
     _manage(program("placement-manage"), "--config-file", str(file), "db", "sync")
     return _start_wsgi_app(
         "placement", "placement.wsgi.api", directory, port, {"OS_PLACEMENT_CONFIG_DIR": str(directory)}
@@ -145,7 +137,7 @@ def standalone_placement(directory: Path, database: str, port: int) -> Process:
     directory.mkdir()
     file = directory / "placement.conf"
     address = database.replace("postgresql+psycopg:", "postgresql+psycopg2:")  # the only driver that it works with
-    file.write_text(_ALONE.format(directory=directory, database=address))
+    file.write_text(_PLACEMENT.format(directory=directory, database=address, strategy="noauth2"))
     _manage(program("placement-manage"), "--config-file", str(file), "db", "sync")
     return _start_wsgi_app(
         "placement", "placement.wsgi.api", directory, port, {"OS_PLACEMENT_CONFIG_DIR": str(directory)}

@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from kilonova.cmd.support import qemu_prerequisites
 from tests.guests.cloud import GuestCloud, running
+from tests.guests.harnesses import Hosts
 from tests.guests.namespaces import libvirtd, rootless
 
 __all__ = ["libvirtd", "rootless"]
@@ -35,6 +37,19 @@ def cloud(shared_cloud: GuestCloud) -> Iterator[GuestCloud]:
     yield shared_cloud
     while shared_cloud.guests:
         shared_cloud.guests.pop().delete()
+
+
+@pytest.fixture(scope="module")
+def hosts(rootless, libvirtd):
+    """One host, named `one`, for tests of the driver without a cloud."""
+    return Hosts(rootless, libvirtd, "one")
+
+
+@pytest.fixture
+def driver(hosts):
+    with closing(hosts.driver()) as made:
+        yield made
+        hosts.clear(made)
 
 
 @pytest.fixture(scope="session")

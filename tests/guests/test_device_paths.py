@@ -19,14 +19,8 @@ from kilonova.virt.driver import GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle
 from kilonova.virt.libvirt.host import offline_guest_control
 from kilonova.virt.libvirt.storage import os_brick_volumes
-from tests.guests.harnesses import Hosts
 
 HOST, FIRST, SECOND, THIRD = "one", "/dev/zero", "/dev/full", "/dev/null"
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless, libvirtd):
-    return Hosts(rootless, libvirtd, HOST)
 
 
 @pytest.fixture

@@ -16,16 +16,10 @@ from kilonova.db.queries import services
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host import processes
 from tests.guests.cloud import PATIENCE, wait_long
-from tests.guests.harnesses import Hosts
 from tests.unit.agent.fakes import Placement
 from tests.unit.agent.one_cell import Cloud
 
 HOST, DAEMON = "one", "libvirtd-one"
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless, libvirtd):
-    return Hosts(rootless, libvirtd, HOST)
 
 
 @pytest.fixture

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -16,8 +15,6 @@ from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.core import states
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestAborted, GuestUnharmed
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
@@ -44,18 +41,6 @@ CHOICES = [
 ]
 NEEDS_ROOT = ("hw:locked_memory", "true")
 CPU = max(os.sched_getaffinity(0))
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(rootless, libvirtd, HOST)
-
-
-@pytest.fixture
-def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
-    with closing(hosts.driver()) as made:
-        yield made
-        hosts.clear(made)
 
 
 def guest(hosts: Hosts, wishes: dict[str, str], **changes: Any) -> GuestSpec:

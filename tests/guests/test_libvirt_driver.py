@@ -6,7 +6,6 @@ import os
 import re
 import signal
 import time
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
@@ -18,8 +17,6 @@ from msgspec.structs import replace
 from kilonova.agent.cpu_monitor import CpuMonitor
 from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
 from kilonova.core import states
-from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorUnreachable
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains
@@ -31,18 +28,6 @@ from tests.guests.harnesses import Hosts
 
 HOST, DAEMON = "one", "libvirtd-one"
 BLANK = bytes(1 << 20)
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(rootless, libvirtd, HOST)
-
-
-@pytest.fixture
-def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
-    with closing(hosts.driver()) as made:
-        yield made
-        hosts.clear(made)
 
 
 def watched(driver: LibvirtDriver) -> Queue[tuple[int, str]]:

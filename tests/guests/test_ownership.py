@@ -24,22 +24,9 @@ from kilonova.virt.libvirt.host.nova_domains import NovaDomainsFound
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import guest_files, image_cache, image_cache_records
-from tests.guests.harnesses import Hosts
 
 HOST = "one"
 NOVA = "http://openstack.org/xmlns/libvirt/nova/"
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless, libvirtd):
-    return Hosts(rootless, libvirtd, HOST)
-
-
-@pytest.fixture
-def driver(hosts):
-    with closing(hosts.driver()) as made:
-        yield made
-        hosts.clear(made)
 
 
 @pytest.fixture

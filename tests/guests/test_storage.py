@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -18,8 +17,6 @@ from kilonova.bus.guest import Disk, Image
 from kilonova.disk_images import files, qemu_img, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
-from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestAborted, GuestUnharmed, ImageData
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
@@ -28,19 +25,6 @@ from kilonova.virt.libvirt.storage.attached_volume import open_attached_volume
 from tests.guests.harnesses import Hosts
 
 HOST = "one"
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(rootless, libvirtd, HOST)
-
-
-@pytest.fixture
-def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
-    made = hosts.driver()
-    yield made
-    hosts.clear(made)
-    made.close()
 
 
 def path_of(volume: Disk) -> Path:

@@ -1,7 +1,7 @@
 """The embedded volume service serves the availability zones of compute."""
 
 from tests.support.cloud import start_cloud
-from tests.support.resources import VOLUME
+from tests.support.resources import VOLUME, create_aggregate
 
 
 def test_a_volume_and_its_copy_are_in_a_zone_of_compute(tmp_path):
@@ -11,8 +11,7 @@ def test_a_volume_and_its_copy_are_in_a_zone_of_compute(tmp_path):
             return cloud.demo.request("POST", "/volumes", {"volume": {"size": 1} | values}, service=VOLUME)
 
         assert create(availability_zone="east").status == 400
-        east = cloud.admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "a", "availability_zone": "east"}})
-        cloud.admin.ok("POST", f"/os-aggregates/{east['aggregate']['id']}/action", {"add_host": {"host": "sim-0001"}})
+        create_aggregate(cloud.admin, "a", "sim-0001", availability_zone="east")
         zones = cloud.demo.get("/os-availability-zone", service=VOLUME)["availabilityZoneInfo"]
         assert [zone["zoneName"] for zone in zones] == ["east", "nova"]
         source = create(availability_zone="east").body["volume"]["id"]

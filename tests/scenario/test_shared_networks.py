@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.databases import CloudDatabases
 from tests.support.cloud import start_cloud
-from tests.support.resources import NETWORK, boot
+from tests.support.resources import NETWORK, boot, create_aggregate
 
 
 def test_a_project_boots_on_a_network_that_is_shared_with_it(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
@@ -16,8 +16,7 @@ def test_a_project_boots_on_a_network_that_is_shared_with_it(tmp_path: Path, clo
         def create(path: str, noun: str, **values: object) -> str:
             return admin.ok("POST", path, {noun: values}, service=NETWORK)[noun]["id"]
 
-        zone = admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "east", "availability_zone": "east"}})
-        admin.ok("POST", f"/os-aggregates/{zone['aggregate']['id']}/action", {"add_host": {"host": "sim-0001"}})
+        create_aggregate(admin, "east", "sim-0001", availability_zone="east")
         network = create("/networks", "network", name="lent", availability_zone_hints=["east"])
         pool = create("/subnetpools", "subnetpool", prefixes=["10.64.0.0/16"], default_prefixlen=24)
         create("/subnets", "subnet", network_id=network, subnetpool_id=pool, ip_version=4)

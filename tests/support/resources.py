@@ -196,3 +196,11 @@ def token_of(url: str) -> str:
     if "path" in arguments:
         arguments = parse_qs(urlsplit(arguments["path"][0]).query)
     return arguments["token"][0]
+
+
+def create_aggregate(admin, name, *hosts, **fields):
+    """Create an aggregate with these hosts, and return its id."""
+    number = admin.ok("POST", "/os-aggregates", {"aggregate": {"name": name, **fields}}, status=200)["aggregate"]["id"]
+    for host in hosts:
+        admin.ok("POST", f"/os-aggregates/{number}/action", {"add_host": {"host": host}}, status=200)
+    return number

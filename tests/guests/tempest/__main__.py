@@ -26,14 +26,18 @@ FOLDER: Final = ROOT / "build/guests/tempest"
 RESULTS: Final = ROOT / "build/guests/tempest.jsonl"
 
 
-def main() -> int:
-    """Run the tests and print a report; the exit code."""
-    parser = argparse.ArgumentParser(prog="python -m tests.guests.tempest", description="Run tempest with logins.")
+def parse_arguments(package):
+    parser = argparse.ArgumentParser(prog=f"python -m {package}", description="Run tempest with logins.")
     parser.add_argument("modules", nargs="?", default="", help="a regular expression for the names of modules")
     parser.add_argument("tests", nargs="?", default="", help="a regular expression for the names of tests")
-    parser.add_argument("--resume", action="store_true", help="leave out the tests that have passed in the last run")
+    parser.add_argument("--resume", action="store_true", help="leave out the tests that have passed in earlier runs")
     parser.add_argument("--processes", type=int, default=2)
-    arguments = parser.parse_args()
+    return parser.parse_args()
+
+
+def main() -> int:
+    """Run the tests and print a report; the exit code."""
+    arguments = parse_arguments(__package__)
     shutil.rmtree(FOLDER, ignore_errors=True)
     FOLDER.mkdir(parents=True)
     earlier = RESULTS.read_text().splitlines(keepends=True) if arguments.resume and RESULTS.exists() else []
@@ -43,20 +47,25 @@ def main() -> int:
     with running(FOLDER / "state", *options) as cloud, ThreadPoolExecutor(arguments.processes) as pool:
         suite.configure(cloud, FOLDER)
         modules = [name for name in suite.modules() if re.search(arguments.modules, name)]
-        passed = [name for name, result in _results().items() if result.status == "success"]
+        passed = [name for name, result in read_results(RESULTS).items() if result.status == "success"]
         list(pool.map(partial(_run, cloud, arguments.tests, passed), modules))
-    return report(_results(), "qemu")
+    return report(read_results(RESULTS), "qemu")
 
 
 def _run(cloud: GuestCloud, regex: str, passed: Collection[str], module: str) -> None:
     for row in suite.run(cloud, FOLDER, module, regex, [name for name in passed if name.startswith(module)]):
-        with RESULTS.open("a") as file:
-            file.write(json.dumps(row) + "\n")
-        print("{status:<8}{seconds:>4} s  {test}".format(**row), flush=True)
+        record(RESULTS, row)
 
 
-def _results() -> dict[str, Result]:
-    rows = map(json.loads, RESULTS.read_text().splitlines())
+def record(path, row):
+    with path.open("a") as file:
+        file.write(json.dumps(row) + "\n")
+    print("{status:<8}{seconds:>4} s  {test}".format(**row), flush=True)
+
+
+def read_results(path):
+    """The last result of each test."""
+    rows = map(json.loads, path.read_text().splitlines())
     return {row["test"]: Result(row["status"], row["why"]) for row in rows}
 
 

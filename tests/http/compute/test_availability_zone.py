@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.support.compute_client import ComputeClient
+from tests.support.resources import create_aggregate
 
 
 def test_users_see_names_without_hosts(demo: ComputeClient) -> None:
@@ -23,9 +24,7 @@ def test_detail_has_the_services_by_host(admin: ComputeClient) -> None:
 
 def test_a_zone_of_disabled_hosts_is_not_available_and_comes_last(admin: ComputeClient, demo: ComputeClient) -> None:
     new = admin.at("2.53")
-    group = admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "dark", "availability_zone": "dark"}})
-    number = group["aggregate"]["id"]
-    admin.ok("POST", f"/os-aggregates/{number}/action", {"add_host": {"host": "sim-0004"}})
+    number = create_aggregate(admin, "dark", "sim-0004", availability_zone="dark")
     (service,) = new.get("/os-services?host=sim-0004")["services"]
     new.ok("PUT", f"/os-services/{service['id']}", {"status": "disabled"})
     found = demo.get("/os-availability-zone")["availabilityZoneInfo"]

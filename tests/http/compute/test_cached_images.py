@@ -9,6 +9,7 @@ import pytest
 from kilonova.core import ids
 from kilonova.virt.simulated.store import GuestStore
 from tests.support.cloud import start_cloud
+from tests.support.resources import create_aggregate
 from tests.support.waiting import wait_until
 
 
@@ -17,10 +18,7 @@ def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:
     with start_cloud(tmp_path / "state", hosts=3) as cloud:
         admin = cloud.admin.at("2.81")
         image = admin.get("/v2/images", service="/image")["images"][0]["id"]
-        made = admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "cached"}})["aggregate"]["id"]
-        path = f"/os-aggregates/{made}"
-        for host in ("sim-0001", "sim-0003"):
-            admin.ok("POST", f"{path}/action", {"add_host": {"host": host}})
+        path = f"/os-aggregates/{create_aggregate(admin, 'cached', 'sim-0001', 'sim-0003')}"
         admin.ok("POST", f"{path}/images", {"cache": [{"id": image}]}, status=202)
         hosts = GuestStore(str(cloud.directory / "guests.db"))
         wait_until(lambda: [hosts.list_images(f"sim-000{number}") for number in (1, 2, 3)] == [[image], [], [image]])

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, create_aggregate, delete
 from tests.support.waiting import wait_until
 
 HOST, DOOMED = "sim-0002", "sim-0005"
@@ -166,8 +166,7 @@ def test_a_host_leaves_with_all_that_belongs_to_it_and_not_while_it_has_servers(
     for left in latest.get(f"/servers?all_tenants=1&host={DOOMED}")["servers"]:  # by other tests
         delete(admin, left["id"])
     uuid = service(latest, DOOMED)["id"]
-    group = latest.ok("POST", "/os-aggregates", {"aggregate": {"name": "last"}})["aggregate"]["id"]
-    latest.ok("POST", f"/os-aggregates/{group}/action", {"add_host": {"host": DOOMED}})
+    group = create_aggregate(latest, "last", DOOMED)
     placement: dict[str, Any] = {"service": "/placement", "OpenStack_API_Version": "placement 1.20"}
     (provider,) = admin.get(f"/resource_providers?name={DOOMED}", **placement)["resource_providers"]
     below = {"name": "below it", "parent_provider_uuid": provider["uuid"]}

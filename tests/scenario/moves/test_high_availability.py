@@ -12,7 +12,7 @@ from tests.scenario.lab_helpers import add_fault, clear_faults
 from tests.scenario.move_helpers import boot_on, get_status_and_host
 from tests.scenario.scheduler_commands import SERVICE
 from tests.support.cloud import cloud_fixture
-from tests.support.resources import act, create, volume, wait_for_status
+from tests.support.resources import act, create, create_aggregate, volume, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
@@ -54,8 +54,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     act(here.admin, paused, "pause")
     wait_for_status(here.admin, stopped, "SHUTOFF")
     wait_for_status(here.admin, paused, "PAUSED")
-    aggregate = here.admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "rack"}})["aggregate"]["id"]
-    here.admin.ok("POST", f"/os-aggregates/{aggregate}/action", {"add_host": {"host": ONE}})
+    create_aggregate(here.admin, "rack", ONE)
     assert "Hosts in mode recover: 1." in command("ha", "enable", "--aggregate", "rack")[1]
     code, text = command("ha", "plan", ONE, "--format=json")
     planned = {row["server"]: row["reason"] for row in json.loads(text)}

@@ -11,7 +11,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.databases import CloudDatabases
 from tests.scenario.move_helpers import act_and_wait, boot_with_volume, host_of, last_events, refusal
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
-from tests.support.resources import IMAGE, boot, delete, volume, wait_for_volume_status
+from tests.support.resources import IMAGE, boot, create_aggregate, delete, volume, wait_for_volume_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=5)
@@ -65,9 +65,7 @@ def test_volumes_of_an_offloaded_server_change_from_2_20_on(tmp_path: Path) -> N
 def test_a_server_is_unshelved_in_a_zone_on_a_host_or_unpinned(tmp_path: Path) -> None:
     with start_cloud(tmp_path / "state") as here:
         for zone, host in (("north", "sim-0001"), ("east", "sim-0002")):
-            body = {"aggregate": {"name": zone, "availability_zone": zone}}
-            aggregate = here.admin.ok("POST", "/os-aggregates", body)["aggregate"]["id"]
-            here.admin.ok("POST", f"/os-aggregates/{aggregate}/action", {"add_host": {"host": host}})
+            create_aggregate(here.admin, zone, host, availability_zone=zone)
         server = boot(here.demo, availability_zone="north")["id"]
 
         def again(version: str, asked: Any) -> tuple[str, str | None]:

@@ -11,7 +11,7 @@ import pytest
 from tests.scenario.move_helpers import get_host
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture, start_cloud
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot, create, delete, image, wait_for_build, wait_for_status
+from tests.support.resources import boot, create, create_aggregate, delete, image, wait_for_build, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=3)
@@ -42,9 +42,7 @@ def set_status(here: RunningCloud, host: str, status: str) -> None:
 @pytest.mark.also_with_threads
 def test_a_zone_of_an_aggregate_is_where_its_servers_go(here: RunningCloud, hosts: list[str]) -> None:
     admin, demo = here.admin.at(VERSION), here.demo.at(VERSION)
-    body = {"aggregate": {"name": "east", "availability_zone": "east"}}
-    made = admin.ok("POST", "/os-aggregates", body)["aggregate"]["id"]
-    admin.ok("POST", f"/os-aggregates/{made}/action", {"add_host": {"host": hosts[1]}})
+    made = create_aggregate(admin, "east", hosts[1], availability_zone="east")
     zones = demo.get("/os-availability-zone")["availabilityZoneInfo"]
     assert {row["zoneName"] for row in zones} == {"nova", "east"}
     for _ in range(3):
