@@ -17,6 +17,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import runtime
+from kilonova.sql.database_clock import SharedClock
 from tests.support.clock import AdjustableClock
 from tests.support.seeds import RANDOM
 from tests.support.stepper import Stepper
@@ -119,6 +120,13 @@ def _use_test_clock(connection, _record):
         connection.create_function("julianday", 1, _get_julian_day)
 
 
+def _start_until_module_ends(shared, start=SharedClock.start):
+    """A WSGI application never stops its clock, which later tests would then read."""
+    _installed.callback(shared.stop)
+    start(shared)
+
+
 def pytest_configure():
     """Leases and deadlines follow the database's clock, so SQLite gets the test's."""
     sa.event.listen(sa.pool.Pool, "connect", _use_test_clock)
+    SharedClock.start = _start_until_module_ends
