@@ -34,11 +34,11 @@ def _get_action_and_event(run: AnyRun) -> tuple[str, str]:
 class ServerRecorder:
     """The `Recorder` for server workflows: writes task_state, instance actions, their events, and faults.
 
-    notifications: the sender of each workflow's start and end notifications, or None to send none.
+    notifications: the sender of each workflow's start and end notifications.
     host: the conductor's host, which its own events name.
     """
 
-    def __init__(self, notifications: ActionNotifications | None = None, host: str | None = None) -> None:
+    def __init__(self, notifications: ActionNotifications, host: str) -> None:
         self._notifications, self._host = notifications, host
 
     def attempt_started(self, connection: Connection, run: AnyRun) -> None:
@@ -46,13 +46,11 @@ class ServerRecorder:
         _, event = _get_action_and_event(run)
         if run.database != API and event:
             self._open_event(connection, run, event, run.order.host)
-        if self._notifications is not None:
-            self._notifications.send_start(connection, run)
+        self._notifications.send_start(connection, run)
 
     def step_started(self, connection: Connection, run: AnyRun, step: AnyStep) -> None:
         """Set the step's task_state, open its action event, and send its notifications."""
-        if self._notifications is not None:
-            self._notifications.send(connection, run, [name for name in step.notifies if name not in _WITH_NEW_TASK])
+        self._notifications.send(connection, run, [name for name in step.notifies if name not in _WITH_NEW_TASK])
         if run.database != API and step.task_state is not None:
             protected = (
                 (*DELETING, None) if run.name in TASK_STATE_WORKFLOWS else DELETING
@@ -64,15 +62,13 @@ class ServerRecorder:
             if step.event != _NESTED_EVENT:
                 self._close_events(connection, run, None)
             self._open_event(connection, run, step.event, step.event_host(run) if step.event_host else run.order.host)
-        if self._notifications is not None:
-            self._notifications.send(connection, run, [name for name in step.notifies if name in _WITH_NEW_TASK])
+        self._notifications.send(connection, run, [name for name in step.notifies if name in _WITH_NEW_TASK])
 
     def step_finished(self, connection: Connection, run: AnyRun, step: AnyStep, error: Failure | None) -> None:
         """Close the action event if the step failed. After a success it stays open for the following steps."""
         if run.database != API and error is not None:
             self._close_events(connection, run, error)
-            if self._notifications is not None:
-                self._notifications.send_error(connection, run, error)
+            self._notifications.send_error(connection, run, error)
 
     def workflow_finished(
         self, connection: Connection, run: AnyRun, workflow: AnyWorkflow, error: Failure | None
@@ -80,9 +76,8 @@ class ServerRecorder:
         """Close the event and the action. Add a fault for a failure, unless the user has cancelled the workflow."""
         if run.database == API:
             return
-        if self._notifications is not None:
-            self._notifications.send(connection, run, workflow.notifies(run) if workflow.notifies else ())
-            self._notifications.send_end(connection, run, error)
+        self._notifications.send(connection, run, workflow.notifies(run) if workflow.notifies else ())
+        self._notifications.send_end(connection, run, error)
         action_id = self._close_events(connection, run, error)
         if action_id is not None:
             actions.close(connection, action_id, failed=error is not None)
