@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kilonova import __version__
-from kilonova.core.concurrency import threads
+from kilonova.core.concurrency import periodic, threads
 from kilonova.core.log_file import DeferredHandler
 from kilonova.core.metrics import Metric, Sample
 
@@ -24,7 +24,7 @@ DEPENDENCY_UP: Final = Metric(
 THREAD_RESTARTS: Final = Metric(
     "kilonova_thread_restarts",
     "gauge",
-    "Background threads that ended by an exception and were started again, since the start of the process.",
+    "Unexpected exceptions after which a thread or periodic task runs again, since the start of the process.",
 )
 LOG_LINES_DROPPED: Final = Metric(
     "kilonova_log_lines_dropped",
@@ -43,4 +43,4 @@ def get_build_info(process: str) -> Sample:
 def read() -> Iterable[Sample]:
     """Return the current values of the process's gauges. Pass this function to `Meters.watch`."""
     dropped = (handler.dropped for handler in logging.getLogger().handlers if isinstance(handler, DeferredHandler))
-    return (THREAD_RESTARTS, threads.restarts.total()), (LOG_LINES_DROPPED, sum(dropped))
+    return (THREAD_RESTARTS, threads.restarts.total() + periodic.failures.total()), (LOG_LINES_DROPPED, sum(dropped))

@@ -11,7 +11,7 @@ import logging
 import sqlite3
 from typing import Final
 
-from kilonova.core.errors import TryAgain
+from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.sql.error_kinds import get_driver_error, is_sqlalchemy_error, is_unreachable
 
 _DISK: Final = "The disk that keeps the cloud's data is full"
@@ -45,12 +45,13 @@ def is_local(error: BaseException) -> bool:
     return not isinstance(error, TryAgain) and to_try_again(error) is not None
 
 
-def log_failure(log: logging.Logger, error: Exception, text: str, *args: object) -> None:
-    """Log a background thread's failure: one line if it is transient, otherwise with a traceback."""
+def log_failure(log: logging.Logger, error: Exception, text: str, *args: object) -> bool:
+    """Log a background thread's failure, in one line if it is transient. Returns whether it is unexpected."""
     if to_try_again(error) is None:
         log.error(text, *args, exc_info=error)
-    else:
-        log.warning(f"{text} for now: %s", *args, error)
+        return not isinstance(error, KilonovaError)
+    log.warning(f"{text} for now: %s", *args, error)
+    return False
 
 
 def _describe(error: BaseException) -> str | None:

@@ -110,6 +110,7 @@ def assert_no_thread_crashed(directory: Path) -> None:
     for path in (*directory.glob("*.out"), *directory.glob("*/*.log")):
         text = path.read_text(errors="replace")
         found = re.search(r"The thread \S+ failed and runs again|work in pool \S+ failed|Exception in thread", text)
+        found = found or re.search(r"The periodic task \S+ failed\n.*\n(.*\]   .*\n)++.*?\] \w+Error\b", text)
         assert not found, f"{path.name}: {text[found.start() : found.start() + 4000]}"
 
 

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import runtime
 
 LOG = logging.getLogger(__name__)
+
+failures: Final[Counter[str]] = Counter()
+"""Number of runs that ended with an unexpected exception, by task name, since the start of the process."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +45,11 @@ class Task:
 class PeriodicTasks:
     """A component that runs periodic tasks. A failed task is logged and stays scheduled.
 
-    log_failure: called with a logger, the error, a message and its arguments.
+    log_failure: called with a logger, the error, a message and its arguments. Returns whether it is unexpected.
     stopping: set by `stop`. A long task should check it.
     """
 
-    def __init__(self, tasks: Iterable[Task], log_failure: Callable[..., None]) -> None:
+    def __init__(self, tasks: Iterable[Task], log_failure: Callable[..., bool]) -> None:
         self.tasks, self._log_failure = {task.name: task for task in tasks}, log_failure
         self.stopping, self._lock = threading.Event(), threading.Lock()
         self._due = dict.fromkeys(self.tasks, runtime.UNTIL_WOKEN)
@@ -91,7 +95,8 @@ class PeriodicTasks:
             context.service_context()  # a new request id for what this run logs and sends
             result = task.run()
         except Exception as error:
-            self._log_failure(LOG, error, "The periodic task %s failed", task.name)
+            if self._log_failure(LOG, error, "The periodic task %s failed", task.name):
+                failures[task.name] += 1
         finally:  # also if the thread ends here, so that its replacement still runs the task
             self._schedule(task.name, result if task.adaptive and result is not None else task.draw_pause())
 

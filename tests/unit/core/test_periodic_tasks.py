@@ -5,7 +5,10 @@ from unittest.mock import Mock
 import pytest
 
 from kilonova.core import clock
+from kilonova.core.concurrency import periodic
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
+from kilonova.core.errors import Unavailable
+from kilonova.sql import transient_errors
 from tests.support.waiting import advance, run, settle
 
 
@@ -34,6 +37,16 @@ def test_a_task_runs_again_after_a_failure_and_after_the_end_of_its_thread():
     advance(11)
     runner.stop()
     assert task.call_count == 3
+
+
+@pytest.mark.background_errors
+@pytest.mark.parametrize(("error", "count"), [(KeyError, 2), (MemoryError, 0), (Unavailable, 0)])
+def test_only_unexpected_failures_are_counted_for_alerts(error, count):
+    runner = PeriodicTasks([Task("failing", 10, Mock(side_effect=error))], transient_errors.log_failure)
+    runner.start()
+    advance(25)
+    runner.stop()
+    assert periodic.failures.pop("failing", 0) == count
 
 
 def test_a_request_during_a_run_causes_another_run():
