@@ -17,7 +17,7 @@ def test_only_pages_with_tests_of_their_own_have_no_commands_to_run():
     """Those are in tests/suites/{installs,interop}, tests/takeover, tests/unit/testing and tests/contract/clients."""
     assert {page.stem for page in PAGES if not list_steps(page)} == {
         *("container", "github-action", "nova-twin", "pytest-plugin"),
-        *("load-balancers", "terraform-and-ansible", "embedded-services", "embedded-network"),
+        *("load-balancers", "terraform-and-ansible", "embedded-network"),
     }
 
 
