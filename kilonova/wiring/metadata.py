@@ -24,7 +24,7 @@ LOG = logging.getLogger(__name__)
 
 def create_metadata_service(conf: Any, host: str, port: int) -> Cloud:
     """Assemble the metadata service's process, listening on `host` and `port`."""
-    shared = open_region(conf, for_clients=True)
+    shared = open_region(conf, for_clients=True, publish=False)
     try:
         app = create_metadata_app(conf, shared)
     except BaseException:
@@ -47,7 +47,7 @@ def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> M
             "[neutron] metadata_proxy_shared_secret is empty: whoever reaches this service can read the"
             " metadata of every server"
         )
-    shared = shared or open_region(conf, for_clients=True)
+    shared = shared or open_region(conf, for_clients=True, publish=False)
     meters = create_meters(conf, http_metrics.METRICS)
     options = middleware.load_settings(conf, meters=meters)
     app = middleware.build_pipeline(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
@@ -112,13 +113,16 @@ class RegionBrokerUnknown(Unavailable):
     message = "Where the region's broker is, its first API or scheduler process tells, and none has been started yet."
 
 
-def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> RegionConnections:
+def open_region(
+    conf: Any, *, for_clients: bool = False, of_cell: bool = False, publish: bool = True
+) -> RegionConnections:
     """Open the databases, message buses and API clients that the configuration names.
 
     Afterwards the process uses the API database's clock.
 
     for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting.
     of_cell: the process belongs to the cell in `[database]`, if that is set; `transport_url` is then the cell's broker.
+    publish: False for a service whose `transport_url` may be a cell's, or unreachable.
 
     Raises DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the API database's schema matches this release.
     `kilonova db sync` fixes the first two. A cell's process raises RegionBrokerUnknown until a process outside the
@@ -136,8 +140,8 @@ def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) 
         require_api(api)
         cells = Cells(api, lambda url: track(open_cell(url)))
         region_url = _find_separate_region_url(conf, api) if of_cell and conf.database.connection else None
-        if region_url is None and conf.transport_url:
-            api_transport_url.publish_transport_url(api, conf.transport_url)
+        if region_url is None and conf.transport_url and publish:
+            _publish_transport_url(conf, api)
     except BaseException:
         for database in opened:
             database.dispose()
@@ -199,6 +203,14 @@ def _connect_bus(conf: Any, url: str) -> Bus:
             raise BrokerUnavailable from error
         raise
     return bus
+
+
+def _publish_transport_url(conf: Any, api: Database) -> None:
+    """Store the region's transport URL. Other processes rely on it, so only one that works replaces it."""
+    if api_transport_url.get_transport_url(api) not in (None, conf.transport_url):
+        with closing(open_bus(conf, for_clients=True)) as bus:
+            bus.connect()
+    api_transport_url.publish_transport_url(api, conf.transport_url)
 
 
 def _find_separate_region_url(conf: Any, api: Database) -> str | None:

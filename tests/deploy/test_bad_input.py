@@ -8,6 +8,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from kilonova.db.queries.api_transport_url import publish_transport_url
+from kilonova.sql.engine import Database
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS
 from tests.deploy.extra_processes import ExtraProcesses, extra
@@ -63,6 +65,8 @@ def test_a_service_waits_for_its_database_and_its_broker(
     process.says("ready: ")
     for way in ways:
         way.stop()
+    publish_transport_url(database := Database(url), transport)  # conductors that later tests restart compare with it
+    database.dispose()
 
 
 def test_a_waiting_service_can_be_terminated(users: DeploymentUsers, extra: ExtraProcesses) -> None:
