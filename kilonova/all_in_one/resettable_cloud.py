@@ -13,12 +13,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.all_in_one.assembly import Assembly, assemble
-from kilonova.all_in_one.cloud_monitor import create_monitor
 from kilonova.all_in_one.databases import Databases
 from kilonova.all_in_one.process_wide_objects import SharedResources
+from kilonova.compute.cloud_status import get_database_label
+from kilonova.conductor import cloud_metrics
 from kilonova.conf.all_in_one import TWIN_ARCHIVE, AllInOneSettings
 from kilonova.conf.overrides import Overlay
 from kilonova.core import seeded_random
@@ -33,6 +35,9 @@ from kilonova.lab.reset_and_snapshot_protocols import CloudControls, CloudManage
 from kilonova.lab.seeded_requests import SeededRequestMiddleware
 from kilonova.lab.snapshot_files import CloudSnapshot, StateFiles
 from kilonova.sql.error_kinds import format_error
+from kilonova.wiring.agent import build_hypervisor_check
+from kilonova.wiring.database_checks import build_database_check
+from kilonova.wiring.monitoring import Monitor
 from kilonova.wiring.process_components import send_error
 
 if TYPE_CHECKING:
@@ -293,7 +298,7 @@ class ReplaceableCloud:
         self.current = assembly
         self._shared.record_assembled()
         app = SeededRequestMiddleware(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
-        self._monitored = create_monitor(self._conf, assembly).wrap(app)
+        self._monitored = _create_monitor(self._conf, assembly).wrap(app)
 
     def _prepare_cloud_file(self, assembly: Assembly) -> Applier | None:
         """Check the cloud file against the cloud and return its applier, if the start has to apply it."""
@@ -318,3 +323,18 @@ def _reject_if_migrating(hosts: QemuHosts) -> None:
 def to_not_running_error(error: Exception) -> CloudNotRunning:
     """Convert a start-up failure into the CloudNotRunning error that clients receive."""
     return CloudNotRunning(reason=(error.text if isinstance(error, KilonovaError) else format_error(error)).rstrip("."))
+
+
+def _create_monitor(conf: Any, assembly: Assembly) -> Monitor:
+    """Create the monitor of a cloud, which needs all its databases and the libvirt daemons of its QEMU guests."""
+    api = assembly.api
+    databases = {get_database_label(api.cells, name): api.cells.database(name) for name in api.databases()}
+    databases |= assembly.embedded.databases
+    databases["placement"] = assembly.databases.placement
+    checks = [build_database_check(name, database) for name, database in databases.items()]
+    if assembly.qemu_hosts:
+        checks.append(build_hypervisor_check(assembly.qemu_hosts.driver))
+    monitor = Monitor(conf, "up", assembly.embedded.settings.meters, lambda: checks)
+    for name in api.databases():
+        monitor.add_collector(partial(cloud_metrics.collect, api, name))
+    return monitor
