@@ -14,6 +14,7 @@ from hypothesis.internal.conjecture import providers
 from oslo_context import context as oslo
 from xdist.scheduler import LoadScopeScheduling
 
+from kilonova.cmd.main import main
 from tests import exchanges
 from tests.databases import DatabasePool
 from tests.databases import shared as shared_databases
@@ -89,6 +90,18 @@ def no_request_under_way() -> None:
     """Clear the request context that oslo.context keeps in this thread from an earlier test."""
     if oslo.get_current() is not None:
         del oslo._request_store.context
+
+
+@pytest.fixture
+def cli(capsys):
+    """A function that runs `kilonova` in this process, checks its exit code, and returns its `out` and `err`."""
+
+    def run(words, code=0):
+        ended, printed = main(words), capsys.readouterr()
+        assert ended == code, printed.out + printed.err
+        return printed
+
+    return run
 
 
 @pytest.fixture(scope="session")

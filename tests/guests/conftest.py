@@ -40,9 +40,9 @@ def cloud(shared_cloud: GuestCloud) -> Iterator[GuestCloud]:
 
 
 @pytest.fixture(scope="module")
-def hosts(rootless, libvirtd):
-    """One host, named `one`, for tests of the driver without a cloud."""
-    return Hosts(rootless, libvirtd, "one")
+def hosts(request, rootless, libvirtd):
+    """Hosts for tests of the driver without a cloud: those in the module's `HOSTS`, or only `one`."""
+    return Hosts(rootless, libvirtd, *getattr(request.module, "HOSTS", ["one"]))
 
 
 @pytest.fixture

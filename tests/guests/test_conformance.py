@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 import pytest
 
 from kilonova.core.errors import KilonovaError
-from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt import conformance
 from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Shares
@@ -24,11 +22,7 @@ RULES = [
     for rule in conformance.RULES
     if rule.protocol != Shares  # only root mounts
 ]
-
-
-@pytest.fixture(scope="module")
-def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(rootless, libvirtd, "one", "two")
+HOSTS = "one", "two"
 
 
 @pytest.fixture

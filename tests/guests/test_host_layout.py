@@ -14,13 +14,9 @@ from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.guest import domains, lifecycle, nova_metadata
 from kilonova.virt.libvirt.storage import image_cache
-from tests.guests.harnesses import Hosts
 from tests.guests.host_pairs import LiveMigrationRun, paired
 
-
-@pytest.fixture(scope="module")
-def hosts(rootless, libvirtd):
-    return Hosts(rootless, libvirtd, "one", "two")
+HOSTS = "one", "two"
 
 
 @pytest.fixture

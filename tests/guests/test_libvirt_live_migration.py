@@ -15,7 +15,6 @@ from kilonova.core import states
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.python_binding import libvirt
@@ -25,10 +24,7 @@ from tests.guests.cloud import wait_long
 from tests.guests.harnesses import Hosts
 from tests.guests.host_pairs import SLOW_LINK, LiveMigrationRun, long, paired
 
-
-@pytest.fixture(scope="module")
-def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(rootless, libvirtd, "one", "two")
+HOSTS = "one", "two"
 
 
 @pytest.fixture(params=["copied", long("shared")])

@@ -17,8 +17,6 @@ from kilonova.bus.guest import GuestSpec, Image
 from kilonova.clients.images import ImageNotFound
 from kilonova.core import ids, states
 from kilonova.disk_images import qemu_img
-from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration import tpm
 from tests.guests import boot_sector
@@ -32,9 +30,7 @@ class Killed(BaseException):
     """The agent has died."""
 
 
-@pytest.fixture(scope="module")
-def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(rootless, libvirtd, "one", "two")
+HOSTS = "one", "two"
 
 
 def written(pair: HostPair, spec: GuestSpec, byte: int = 1) -> GuestSpec:

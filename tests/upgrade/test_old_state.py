@@ -182,7 +182,7 @@ def test_work_is_finished_and_everything_can_be_used_and_deleted(own: Opened) ->
 
 
 @pytest.mark.parametrize("release", WITH_ALL_FILES)
-def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, capsys):
+def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, capsys, cli):
     expected, state = unpack(release, tmp_path), tmp_path / "state"
     with up(state) as cloud:
         assert main(["snapshot", "restore", SNAPSHOT, "--state-dir", str(state)]) == 0
@@ -190,8 +190,7 @@ def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, c
         assert_has_load_balancers(cloud.login("demo"))
         assert main(["calls", "replay", str(tmp_path / "calls.json"), "--state-dir", str(state)]) == 0
     capsys.readouterr()
-    assert main(["replay", str(tmp_path / "scheduling.json")]) == 0
-    assert re.search(r"both runs placed [1-9]\d* of", capsys.readouterr().out)
+    assert re.search(r"both runs placed [1-9]\d* of", cli(["replay", str(tmp_path / "scheduling.json")]).out)
 
 
 @pytest.mark.parametrize("release", WITH_ALL_FILES)

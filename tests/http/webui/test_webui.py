@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from kilonova.cmd.main import main
 from kilonova.compute import cloud_overview
 from kilonova.webui import one_time_keys, service_reads, session_cookie, static_files
 from tests.support.api_client import Response
@@ -125,9 +124,8 @@ def test_a_cloud_that_others_can_reach_takes_no_keys(tmp_path: Path) -> None:
         assert sign_in(nobody, "key", {"key": one_time_keys.issue(tmp_path)}).status == 401
 
 
-def test_the_command_says_that_no_cloud_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["page", "--state-dir", str(tmp_path)]) == 1
-    assert "kilonova up" in capsys.readouterr().err
+def test_the_command_says_that_no_cloud_runs(tmp_path: Path, cli) -> None:
+    assert "kilonova up" in cli(["page", "--state-dir", str(tmp_path)], code=1).err
 
 
 def test_the_web_ui_enforces_the_limit_on_wrong_passwords(admin: ComputeClient) -> None:

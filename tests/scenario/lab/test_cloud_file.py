@@ -181,12 +181,11 @@ def test_a_member_writes_a_file_that_gives_the_same_names_and_has_no_secret(list
         assert len(copy.demo.get("/routers", service=NETWORK)["routers"]) == 1
 
 
-def test_the_variables_of_kilonova_env_select_the_member(listening, monkeypatch, capsys):
+def test_the_variables_of_kilonova_env_select_the_member(listening, monkeypatch, cli):
     monkeypatch.setenv(state_dir.VARIABLE, str(listening.directory))
     for name, value in to_environment(read_entry(listening.directory, "kilonova")).items():
         monkeypatch.setenv(name, value)
-    assert main(["cloud-file"]) == 0
-    assert cloud_file.parse("f", capsys.readouterr().out).project == "demo"
+    assert cloud_file.parse("f", cli(["cloud-file"]).out).project == "demo"
 
 
 def test_no_file_is_written_for_credentials_without_a_project(listening, capsys):

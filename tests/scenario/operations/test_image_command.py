@@ -21,7 +21,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 @pytest.mark.integration
-def test_a_file_is_added_once_for_all_projects(lab: Lab, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_file_is_added_once_for_all_projects(lab: Lab, tmp_path: Path, cli) -> None:
     (tmp_path / "mine.img").write_bytes(b"x" * 4096)
     words = ["image", "add", str(tmp_path / "mine.img"), "--user=anna", "--property=hw_firmware_type=uefi"]
     assert [main(words), main(words)] == [0, 0]
@@ -31,8 +31,7 @@ def test_a_file_is_added_once_for_all_projects(lab: Lab, tmp_path: Path, capsys:
     assert (image.os_admin_user, image.properties["hw_firmware_type"]) == ("anna", "uefi")
 
     (tmp_path / "mine.img").write_bytes(b"y" * 4096)
-    assert main(words) == 1
-    assert "Another image has the name mine" in capsys.readouterr().err
+    assert "Another image has the name mine" in cli(words, code=1).err
 
 
 @pytest.mark.integration
@@ -41,18 +40,14 @@ def test_a_file_is_added_once_for_all_projects(lab: Lab, tmp_path: Path, capsys:
     [(None, "no such file"), (b"\xfd7zXZ\0", "unpack it first"), (b"QFI\xfb\0\0\0\3" + b"\1" * 999, "cannot be used")],
     ids=["missing", "compressed", "damaged"],
 )
-def test_a_file_that_cannot_boot_is_refused(
-    lab: Lab, tmp_path: Path, capsys: pytest.CaptureFixture[str], content: bytes | None, reason: str
-) -> None:
+def test_a_file_that_cannot_boot_is_refused(lab: Lab, tmp_path: Path, cli, content: bytes | None, reason: str) -> None:
     if content:
         (tmp_path / "bad").write_bytes(content)
-    assert main(["image", "add", str(tmp_path / "bad")]) == 1
-    assert reason in capsys.readouterr().err
+    assert reason in cli(["image", "add", str(tmp_path / "bad")], code=1).err
 
 
-def test_tiny_needs_apt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_tiny_needs_apt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cli) -> None:
     for name in ("PATH", "XDG_CACHE_HOME"):
         monkeypatch.setenv(name, str(tmp_path))
-    assert main(["image", "tiny", f"--output={tmp_path}/tiny"]) == 1
-    assert "Debian or Ubuntu" in capsys.readouterr().err
+    assert "Debian or Ubuntu" in cli(["image", "tiny", f"--output={tmp_path}/tiny"], code=1).err
     assert not list((tmp_path / "kilonova").iterdir())

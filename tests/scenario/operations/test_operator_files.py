@@ -92,10 +92,9 @@ def test_a_cloud_that_cannot_start_gives_the_line(tmp_path, text, cause):
 
 
 @pytest.mark.integration
-def test_placement_audit_finds_the_database_of_the_running_cloud(cloud, monkeypatch, capsys):
+def test_placement_audit_finds_the_database_of_the_running_cloud(cloud, monkeypatch, cli):
     monkeypatch.setenv("KILONOVA_STATE_DIR", str(cloud.state_dir))
-    assert main(["placement", "audit"]) == 0
-    assert "Consumers were compared with" in capsys.readouterr().err
+    assert "Consumers were compared with" in cli(["placement", "audit"]).err
     file = str(cloud.state_dir.parent / "nova.conf")
     assert main(["placement", "audit", "--state-dir", str(cloud.state_dir), "--config-file", file]) == 0
     assert not (cloud.state_dir / "databases/placement.db").exists()
@@ -110,20 +109,18 @@ def test_placement_commands_create_no_database(tmp_path, capsys, action):
 
 
 @pytest.mark.integration
-def test_commands_take_the_name_of_a_server(cloud, capsys):
+def test_commands_take_the_name_of_a_server(cloud, cli):
     token, urls = login(cloud.cloud("kilonova"))
     image = call(f"{urls['image']}/v2/images", token=token)[1]["images"][0]["id"]
     request = {"server": {"name": "web 1", "flavorRef": "1", "imageRef": image}}
     url = f"{urls['compute']}/servers/" + call(f"{urls['compute']}/servers", request, token)[1]["server"]["id"]
     wait_until(lambda: call(url, token=token)[1]["server"]["status"] == "ACTIVE")
     here = ["--state-dir", str(cloud.state_dir)]
-    assert main(["simulate", "--server", "web 1", "-f", "json", *here]) == 0
-    assert json.loads(capsys.readouterr().out)["outcome"] == "placed"
+    assert json.loads(cli(["simulate", "--server", "web 1", "-f", "json", *here]).out)["outcome"] == "placed"
     assert main(["capacity", "--server", "web 1", *here]) == 0
     assert main(["guest", "web 1", "pause", *here]) == 0
     wait_until(lambda: call(url, token=token)[1]["server"]["status"] == "PAUSED")
-    assert main(["guest", "web", "pause", *here]) == 1
-    assert capsys.readouterr().err == "kilonova: There is no server with the name web.\n"
+    assert cli(["guest", "web", "pause", *here], code=1).err == "kilonova: There is no server with the name web.\n"
 
 
 def test_the_files_of_the_embedded_services_are_backed_up_and_restored(tmp_path, monkeypatch):

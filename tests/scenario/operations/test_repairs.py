@@ -76,12 +76,11 @@ def test_a_service_user_without_the_admin_role_costs_no_volume(here, monkeypatch
     wait_until(lambda: pending(capsys) == [])
 
 
-def test_an_operator_has_a_lost_volume_detached(here, monkeypatch, capsys):
+def test_an_operator_has_a_lost_volume_detached(here, monkeypatch, capsys, cli):
     server, disk = server_with_volume(here)
     assert here.admin.status("POST", f"/volumes/{disk}/action", {"os-force_delete": {}}, service=VOLUME) == 202
     wait_until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
-    assert main(["reconcile", "volumes", "--apply-all"]) == 1
-    assert capsys.readouterr().out.startswith("not applied, because it is too new")
+    assert cli(["reconcile", "volumes", "--apply-all"], code=1).out.startswith("not applied, because it is too new")
     run_twice(here, "volumes")
     (found,) = pending(capsys)
     assert (found["reason"], attached(here, server)) == ("missing evidence", [disk])
@@ -105,6 +104,5 @@ def test_a_healthy_cloud_has_no_finding_in_report_only_mode(tmp_path):
 
 
 @pytest.mark.parametrize("words", [["--apply", "a"], ["--apply-all"], ["--dry-run"], ["guests", "--no-limit"]])
-def test_options_that_lack_another_are_refused(words, capsys):
-    assert main(["reconcile", *words]) == 1
-    assert " needs " in capsys.readouterr().err
+def test_options_that_lack_another_are_refused(words, cli):
+    assert " needs " in cli(["reconcile", *words], code=1).err

@@ -454,9 +454,8 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
 
 
 @pytest.mark.parametrize("words", ["db version", "db archive_deleted_rows", "db purge --all", "cell list_cells"])
-def test_a_command_creates_no_databases_where_nothing_is_configured(tmp_path, monkeypatch, capsys, words):
+def test_a_command_creates_no_databases_where_nothing_is_configured(tmp_path, monkeypatch, cli, words):
     monkeypatch.setattr("kilonova.cmd.support.config_options.DEFAULT_FILE", tmp_path / "absent.conf")
     monkeypatch.setattr("kilonova.conf.groups.default.STATE_PATH.default", str(tmp_path / "state"))
-    assert main(words.split()) == 1
-    assert "No database is configured" in capsys.readouterr().err
+    assert "No database is configured" in cli(words.split(), code=1).err
     assert list(tmp_path.iterdir()) == []

@@ -107,9 +107,8 @@ def test_a_compute_host_needs_no_database_and_no_key(tmp_path):
     assert list(checks) == ["configuration", "broker", "login [keystone_authtoken]"]
 
 
-def test_the_text_has_a_line_for_the_fix(tmp_path, capsys):
-    assert main(["doctor", "--config-file", str(tmp_path / "none")]) == 2
-    failure, fix, summary = capsys.readouterr().out.splitlines()
+def test_the_text_has_a_line_for_the_fix(tmp_path, cli):
+    failure, fix, summary = cli(["doctor", "--config-file", str(tmp_path / "none")], code=2).out.splitlines()
     assert failure.startswith("failure  configuration: ")
     assert (fix.split()[0], summary) == ("Fix:", "Checks: 1, warnings: 0, failures: 1")
 

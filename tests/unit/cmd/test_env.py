@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.cmd.main import main
 from kilonova.cmd.support import credentials, state_dir
 from kilonova.cmd.support.client_files import write_client_files
 
@@ -54,12 +53,9 @@ def test_the_variables_replace_those_of_another_cloud(shell: str, place: Path) -
     assert not credentials.is_selected_by_env(found | {"OS_AUTH_URL": "https://keystone.example.org"})
 
 
-def test_without_a_running_cloud_commands_say_how_to_start_it(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_without_a_running_cloud_commands_say_how_to_start_it(tmp_path: Path, cli) -> None:
     for words in (["env"], ["explain", "1"]):
-        assert main([*words, "--state-dir", str(tmp_path)]) == 1
-        assert f"`kilonova up --state-dir {tmp_path}`" in capsys.readouterr().err
+        assert f"`kilonova up --state-dir {tmp_path}`" in cli([*words, "--state-dir", str(tmp_path)], code=1).err
     assert in_shell("sh", 'eval "$(kilonova env)" || echo stopped', tmp_path) == "stopped\n"
 
 

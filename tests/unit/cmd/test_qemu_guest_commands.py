@@ -44,11 +44,10 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.integration
 @pytest.mark.parametrize("case", REFUSALS)
-def test_a_refusal_says_why_and_changes_nothing(case: str, state: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_refusal_says_why_and_changes_nothing(case: str, state: Path, cli) -> None:
     known, command, words = REFUSALS[case]
     (state / "state.json").write_text(json.dumps(known))
-    assert main(command.split()) == 1
-    assert words in capsys.readouterr().err
+    assert words in cli(command.split(), code=1).err
     assert {path.name for path in state.iterdir()} == {"yard", "state.json"}
 
 
@@ -65,7 +64,7 @@ def test_a_planted_socket_directory_is_not_used(state: Path, capsys: pytest.Capt
 
 @pytest.mark.integration
 def test_all_problems_of_the_machine_are_reported_together(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cli
 ) -> None:
     (tmp_path / "unshare").write_text("#!/bin/sh\necho write failed /proc/self/uid_map >&2; exit 1")
     (tmp_path / "unshare").chmod(0o700)
@@ -75,8 +74,7 @@ def test_all_problems_of_the_machine_are_reported_together(
     monkeypatch.setattr(qemu_prerequisites, "get_search_path", lambda: str(tmp_path))
     monkeypatch.setattr(qemu_prerequisites, "_SYSCTL", tmp_path)
     monkeypatch.setattr(qemu_prerequisites, "_TUN", tmp_path / "tun")
-    assert main(["up", "--port=0", "--guests=qemu", f"--state-dir={tmp_path / 'state'}"]) == 1
-    said = capsys.readouterr().err
+    said = cli(["up", "--port=0", "--guests=qemu", f"--state-dir={tmp_path / 'state'}"], code=1).err
     for solution in ("--no-install-recommends qemu-system-x86 qemu-utils", "modprobe tun", "unprivileged_userns=0"):
         assert solution in said
     assert not (tmp_path / "state").exists()

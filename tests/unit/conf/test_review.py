@@ -81,9 +81,8 @@ def test_novas_defaults_stop_nothing(write):
     assert found.errors == []
 
 
-def test_a_service_exits_with_one_sentence_before_it_connects(write, capsys):
-    assert main(["agent", "--config-file", write(f"{LIBVIRT}[libvirt]\nimages_type = lvm\n")]) == 1
-    assert capsys.readouterr().err == (
+def test_a_service_exits_with_one_sentence_before_it_connects(write, cli):
+    assert cli(["agent", "--config-file", write(f"{LIBVIRT}[libvirt]\nimages_type = lvm\n")], code=1).err == (
         "kilonova: nova.conf:4: [libvirt] images_type = lvm is not supported, because local disks are files or"
         " RBD images; remove it, or add libvirt.images_type to [DEFAULT] ignored_options.\n"
     )
@@ -153,9 +152,8 @@ def test_the_options_of_any_plugin_and_section_for_credentials_are_applied(write
         ("[filter_scheduler]\nenabled_filters = RamFilter", "RamFilter"),
     ],
 )
-def test_config_check_gives_the_line_and_cause_of_an_invalid_value(write, capsys, text, cause):
-    assert main(["config", "check", "-q", write(text)]) == 2
-    line, _summary = capsys.readouterr().out.splitlines()
+def test_config_check_gives_the_line_and_cause_of_an_invalid_value(write, cli, text, cause):
+    line, _summary = cli(["config", "check", "-q", write(text)], code=2).out.splitlines()
     assert line.startswith("invalid      nova.conf:2: ")
     assert cause in line
     assert "hidden" not in line

@@ -48,11 +48,10 @@ def test_a_file_from_windows_is_read(tmp_path, read):
 
 
 @pytest.mark.parametrize("command", [("replay", "r.json"), ("calls", "diff", "r.json", "r.json")])
-def test_commands_give_the_line_of_a_mistake_in_a_recording(tmp_path, monkeypatch, capsys, command):
+def test_commands_give_the_line_of_a_mistake_in_a_recording(tmp_path, monkeypatch, cli, command):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "r.json").write_text('{\n"calls": [],\n}')
-    assert main(command) == 1
-    assert capsys.readouterr().err.startswith("kilonova: r.json:2 cannot be used: this is not valid JSON: a comma")
+    assert cli(command, code=1).err.startswith("kilonova: r.json:2 cannot be used: this is not valid JSON: a comma")
 
 
 def test_commands_give_the_line_of_a_mistake_in_clouds_yaml(tmp_path, monkeypatch, capsys):
