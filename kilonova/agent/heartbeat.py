@@ -36,12 +36,12 @@ _KEPT_LOG_CALLS: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatHooks:
-    """The parts of the agent that a heartbeat calls. All but `on_superseded` only use memory.
+    """The parts of the agent that a heartbeat uses. All but `on_superseded` only use memory.
 
     wake: schedules the periodic task with that name.
     """
 
-    count_hosts: Callable[[], int]
+    hosts: tuple[str, ...]
     list_in_flight: Callable[[], tuple[str, ...]]
     get_faults: Callable[[], Mapping[str, str]]
     wake: Callable[[str], object]
@@ -126,10 +126,11 @@ class Heartbeat:
             if ask:  # after a failure, the next heartbeat asks anyway
                 self._ask_at = clock.monotonic() + _DISABLED_POLL_INTERVAL
         silent, in_hand = tuple(sorted(faults)) if ask else None, hooks.list_in_flight()
+        names = hooks.hosts if self._is_first else None
         self._evacuated.begin_heartbeat()
         reply = self._call(
             AgentHeartbeat(
-                self._agent, self._epoch, hooks.count_hosts(), in_hand, ask, self._is_first, silent, dict(faults)
+                self._agent, self._epoch, len(hooks.hosts), in_hand, ask, self._is_first, silent, dict(faults), names
             )
         )
         self._is_first, self.acknowledged_at = False, clock.monotonic()

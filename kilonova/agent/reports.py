@@ -63,13 +63,7 @@ class Reporter:
         self._computed: dict[str, tuple[HostState, Usage, FreeResources, bytes]] = {}  # inputs and their fingerprint
         self._lock = threading.Lock()
         self._changed: set[str] = set()
-        self._refused: set[str] = set()
         self._muted = self._full = frozenset[str]()
-
-    @property
-    def refused_count(self) -> int:
-        """The number of hosts that the conductor has refused."""
-        return len(self._refused)
 
     def reset_fingerprints(self) -> None:
         """Forget which host reports were sent, so that all are sent again after the conductor has lost them."""
@@ -161,7 +155,6 @@ class Reporter:
         message = HostReports(self._agent, self._epoch, SERVICE_VERSION, tuple(record for record, _ in batch), metrics)
         response = self._bus.call(calls.host_reports, message)
         accepted = {host: fingerprint for host, fingerprint in fingerprints.items() if host not in response.refused}
-        self._refused = (self._refused - fingerprints.keys()) | set(response.refused)
         self._fingerprints.update(accepted)
         self._state.store_fingerprints("report", accepted)
         return ReportResult(frozenset(accepted), frozenset(response.disabled or ()), frozenset(response.refused))

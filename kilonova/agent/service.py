@@ -137,7 +137,7 @@ class Agent:
         self._image_caching = ImagePrecacher(driver)
         self._migrations = LiveMigrations(bus, settings, lambda: self._periodic.run_soon("resume"))
         hooks = HeartbeatHooks(
-            count_hosts=lambda: len(self._hosts) - self._reporter.refused_count,
+            hosts=tuple(self._hosts),
             list_in_flight=self._dispatcher.list_in_flight,
             get_faults=self._health.get_faults,
             wake=lambda task: self._periodic.run_soon(task),

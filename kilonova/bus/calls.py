@@ -148,7 +148,8 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
     hosts that have a fault; None means unchanged. faults: their `core.host_faults`, which earlier releases omit.
 
     ask: requests the list of the agent's disabled hosts. first: the agent has not reported its hosts since it started,
-    and asks whether the conductor has records of exactly these hosts.
+    and asks whether the conductor has records of exactly these hosts. names: these hosts, if `first` is set; releases
+    up to 0.2.0 omit them.
     """
 
     agent: str
@@ -159,6 +160,7 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
     first: bool = False
     silent: tuple[str, ...] | None = None
     faults: dict[str, str] = {}
+    names: tuple[str, ...] | None = None
 
 
 class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -112,7 +112,7 @@ class AgentReports:
             self._on_heartbeat(message.agent, message.epoch, message.in_hand)
         if message.silent is not None:
             self._store_faults(message.agent, {host: message.faults.get(host, UNREACHABLE) for host in message.silent})
-        unknown = message.first and not hosts.check_host_count(self._cell, message.agent, message.hosts)
+        unknown = message.first and not self._check_hosts(message)
         if not message.ask:
             return HeartbeatReply(unknown=unknown, time=clock.utcnow())
         with self._cell.read() as connection:
@@ -120,6 +120,12 @@ class AgentReports:
             fenced = host_recoveries.list_fenced_guests(connection, message.agent)  # first: they become evacuated
             evacuated = tuple(dict.fromkeys((*fenced, *migrations.list_evacuated_guests(connection, message.agent))))
         return HeartbeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
+
+    def _check_hosts(self, message: AgentHeartbeat) -> bool:
+        """Detach the hosts that a restarted agent no longer has. Returns whether its hosts are unchanged."""
+        if message.names is None:
+            return hosts.check_host_count(self._cell, message.agent, message.hosts)
+        return hosts.release_other_hosts(self._cell, message.agent, message.names)
 
     def _store_faults(self, agent: str, faults: dict[str, str]) -> None:
         changes = host_faults.store(self._cell, agent, faults)

@@ -86,12 +86,13 @@ _VERSION = (
 )
 _EPOCH = sa.select(agents.c.epoch).where(agents.c.id == sa.bindparam("agent"))
 _SERVED = (services.c.agent == sa.bindparam("agent"), services.c.binary == COMPUTE, services.c.deleted.is_(False))
-_COUNT = sa.select(sa.func.count()).select_from(services).where(*_SERVED)
+_HOSTS = sa.select(services.c.host).where(*_SERVED).order_by(services.c.host)
 _RELEASE = (
     services.update()
     .where(services.c.agent == sa.bindparam("of_agent"), services.c.deleted.is_(False))
     .values(agent=None, last_seen_up=sa.bindparam("now"))
 )
+_RELEASE_ONE = _RELEASE.where(services.c.host == sa.bindparam("of_host"))
 _DISABLED = sa.select(services.c.host).where(*_SERVED, services.c.disabled.is_(True))
 
 
@@ -118,14 +119,27 @@ def list_disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
     return tuple(connection.execute(_DISABLED, {"agent": agent}).scalars())
 
 
-def check_host_count(db: Database, agent: str, count: int) -> bool:
-    """Return whether a compute agent has exactly `count` registered hosts.
+def release_other_hosts(db: Database, agent: str, names: Collection[str]) -> bool:
+    """Detach all but the named hosts from a compute agent. Returns whether exactly these were registered with it.
 
-    If not, all hosts are detached from the agent, which must then register its hosts again. Hosts that it does not
-    register count as down after `service_down_time`.
+    Detached hosts count as down after `service_down_time`. The named ones must keep their agent throughout, because
+    workflows give up on a host that has none.
+    """
+    kept, values = set(names), {"of_agent": agent, "now": clock.utcnow()}
+    with db.write() as connection:
+        registered = list(connection.execute(_HOSTS, {"agent": agent}).scalars())
+        if others := [values | {"of_host": host} for host in registered if host not in kept]:
+            connection.execute(_RELEASE_ONE, others)
+    return set(registered) == kept
+
+
+def check_host_count(db: Database, agent: str, count: int) -> bool:
+    """Return whether a compute agent has exactly `count` registered hosts. For agents up to 0.2.0, which send no names.
+
+    If not, all hosts are detached from the agent, which must then register its hosts again.
     """
     with db.write() as connection:
-        if connection.execute(_COUNT, {"agent": agent}).scalar_one() == count:
+        if len(connection.execute(_HOSTS, {"agent": agent}).all()) == count:
             return True
         connection.execute(_RELEASE, {"of_agent": agent, "now": clock.utcnow()})
         return False

@@ -6,7 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from kilonova.conductor.agent_reports import AgentReports
+from kilonova.core import clock
+from kilonova.core.errors import Unavailable
+from kilonova.lab.faults.driver_faults import CommandFaults
 from tests.databases import CloudDatabases
+from tests.scenario.lab_helpers import add_fault
 from tests.support.cloud import NO_LEFTOVERS, start_cloud
 from tests.support.resources import NETWORK, boot, create, delete, server_gone, wait_for_status
 
@@ -26,6 +31,28 @@ def test_hosts_that_are_no_longer_there_get_no_server_and_give_theirs_up(
         assert hosts == {"sim-0001"}
         delete(demo, *old, *new)
         assert after.left() == NO_LEFTOVERS
+
+
+@pytest.mark.parametrize("hosts", [1, 2, 3])
+def test_a_build_goes_on_while_the_agent_registers_its_hosts(tmp_path, monkeypatch, hosts):
+    with start_cloud(tmp_path, hosts=2) as cloud:
+        add_fault(cloud, "server-hold", server="held")
+        server = create(cloud.admin, name="held", availability_zone="nova:sim-0001")
+        cloud.settle()
+        if hosts == 2:  # the host is then on record with another agent
+            add_fault(cloud, "agent-silent", host="sim-0002")
+    register, end = AgentReports._handle_host_reports, clock.monotonic() + 10
+
+    def register_late(*arguments):
+        if clock.monotonic() < end:
+            raise Unavailable
+        return register(*arguments)
+
+    monkeypatch.setattr("kilonova.db.queries.hosts._CACHE_SECONDS", 0)
+    monkeypatch.setattr(CommandFaults, "check_command", lambda *_: max(0, end - 5 - clock.monotonic()))  # still held
+    monkeypatch.setattr(AgentReports, "_handle_host_reports", register_late)
+    with start_cloud(tmp_path, hosts=hosts) as cloud:
+        assert wait_for_status(cloud.admin, server, "ACTIVE")["OS-EXT-SRV-ATTR:host"] == "sim-0001"
 
 
 @pytest.mark.locking

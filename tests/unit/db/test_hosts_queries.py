@@ -109,6 +109,16 @@ def test_a_heartbeat_of_a_new_epoch_is_a_restart_and_of_an_old_epoch_is_refused(
     assert count(cell, services) == 2
 
 
+@pytest.mark.parametrize("names", [{"h1", "h2"}, {"h1"}, {"h1", "h3"}, {"h1", "h2", "h3"}, set()])
+def test_an_agent_keeps_exactly_the_hosts_that_it_names(cell: Database, names) -> None:
+    hosts.register(cell, "a1", 1, 74, nodes("h1", "h2"))
+    hosts.register(cell, "a2", 1, 74, nodes("h3"))
+    assert hosts.release_other_hosts(cell, "a1", names) == (names == {"h1", "h2"})
+    with cell.read() as connection:
+        agents = {row.host: row.agent for row in list_services(connection) if row.agent}
+    assert agents == dict.fromkeys(names, "a1") | {"h3": "a2"}
+
+
 def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: Database, fake_clock) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1", "h2"))
     assert hosts.check_host_count(cell, "a1", 2)
