@@ -1,4 +1,4 @@
-"""Database fixtures. A test that uses them runs on each available kind of database."""
+"""Fixtures of the unit tests. A test that uses a database runs on each available kind of database."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import pytest
 from kilonova.db import api_schema, cell_schema
 from kilonova.sql.engine import Database
 from tests.databases import KINDS, DatabasePool
+from tests.unit.http.fake_keystone import Keystone
 
 CELL = "11111111-1111-1111-1111-111111111111"
 
@@ -31,3 +32,8 @@ def api(shared: DatabasePool, kind: str) -> Database:
         row = {"uuid": CELL, "name": "cell1", "transport_url": "", "database_connection": ""}
         connection.execute(api_schema.cell_mappings.insert(), row)
     return made
+
+
+@pytest.fixture
+def keystone() -> Keystone:
+    return Keystone()

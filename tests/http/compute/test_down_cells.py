@@ -15,7 +15,7 @@ from kilonova.core import clock
 from kilonova.sql.engine import Database
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import NETWORK, boot, boot_bare, delete
+from tests.support.resources import boot, boot_bare, delete, network
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}
@@ -31,10 +31,9 @@ def _refused_connections():
 def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningCloud, str, str]]:
     """A cloud, the ID of a server in a reachable cell, and the ID of a server in a down cell."""
     with start_cloud(tmp_path_factory.mktemp("down") / "state", hosts=1) as cloud:
-        (network,) = cloud.demo.get("/networks?name=private", service=NETWORK)["networks"]
         client = cloud.demo.at("2.96")
         here, lost = (
-            boot_bare(client, name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("here", "lost")
+            boot_bare(client, name=name, networks=[{"uuid": network(cloud.demo)}])["id"] for name in ("here", "lost")
         )
         move_to_down_cell(cloud, lost)
         yield cloud, here, lost

@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.api.compute.versions import VERSIONS
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import NETWORK, VOLUME, boot_bare, delete
+from tests.support.resources import VOLUME, boot_bare, delete, network
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=2)
@@ -155,9 +155,8 @@ def made(admin: ComputeClient) -> Iterator[dict[str, str]]:
         "aggregate": newer.ok("POST", "/os-aggregates", {"aggregate": {"name": "changes"}})["aggregate"]["id"],
         "volume": admin.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"],
     }
-    (network,) = admin.get("/networks?name=private", service=NETWORK)["networks"]
     ids["server"] = server = boot_bare(
-        newer, networks=[{"uuid": network["id"]}], key_name="changes", metadata={"a": "b"}, tags=["t"]
+        newer, networks=[{"uuid": network(admin)}], key_name="changes", metadata={"a": "b"}, tags=["t"]
     )["id"]
     wait_until(lambda: admin.get(f"/volumes/{ids['volume']}", service=VOLUME)["volume"]["status"] == "available")
     attachment = {"volumeAttachment": {"volumeId": ids["volume"]}}

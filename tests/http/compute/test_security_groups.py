@@ -10,14 +10,13 @@ import pytest
 from kilonova.core import ids
 from tests.support.api_client import Response
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import NETWORK, boot_bare, delete
+from tests.support.resources import NETWORK, boot_bare, delete, network
 
 
 @pytest.fixture(scope="module")
 def connected(demo: ComputeClient) -> Iterator[str]:
     """A server with a port on the private network."""
-    network = demo.get("/networks?name=private", service=NETWORK)["networks"][0]["id"]
-    server = boot_bare(demo, networks=[{"uuid": network}])["id"]
+    server = boot_bare(demo, networks=[{"uuid": network(demo)}])["id"]
     yield server
     delete(demo, server)
 

@@ -18,7 +18,7 @@ from kilonova.metadata.settings import MetadataSettings
 from tests.support.api_client import Response
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import BASE, ComputeClient, login
-from tests.support.resources import boot_bare
+from tests.support.resources import boot_bare, network
 
 SECRET = "between the proxy and us"
 USER_DATA = b"#!/bin/sh\necho \xff\n"
@@ -108,14 +108,13 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MetadataCloud]:
 def guest(place: MetadataCloud) -> Guest:
     """A server with a key, user data, a file, metadata and an address."""
     place.demo.ok("POST", "/os-keypairs", {"keypair": {"name": "mine", "public_key": KEY}})
-    network = place.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
     found = place.guest(
         name="Web Server",
         key_name="mine",
         user_data=base64.b64encode(USER_DATA).decode(),
         metadata={"role": "web"},
         personality=[{"path": "/etc/motd", "contents": base64.b64encode(b"hello").decode()}],
-        networks=[{"uuid": network, "tag": "front"}],
+        networks=[{"uuid": network(place.demo), "tag": "front"}],
     )
     assert found.server["status"] == "ACTIVE", found.server.get("fault")
     return found

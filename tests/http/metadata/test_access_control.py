@@ -15,7 +15,7 @@ from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.metadata.conftest import Guest, MetadataCloud
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, delete, network
 from tests.support.waiting import advance
 
 pytestmark = pytest.mark.slow(sample=2)
@@ -82,8 +82,7 @@ def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: Metada
 def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_servers_data(
     guest: Guest, place: MetadataCloud
 ) -> None:
-    network = place.alt.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    own = boot_bare(place.alt.at("2.42"), networks=[{"uuid": network}])
+    own = boot_bare(place.alt.at("2.42"), networks=[{"uuid": network(place.alt)}])
     address = own["addresses"]["private"][0]["addr"]
     assert place.straight(guest, address).json(PATH)["uuid"] == own["id"]
     try:
@@ -95,8 +94,7 @@ def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_
 
 
 def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: Guest, place: MetadataCloud) -> None:
-    network = place.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    body = {"port": {"network_id": network, "device_id": guest.server["id"]}}
+    body = {"port": {"network_id": network(place.demo), "device_id": guest.server["id"]}}
     port = place.demo.ok("POST", "/v2.0/ports", body, service="/networking")["port"]
     try:
         assert place.straight(guest, port["fixed_ips"][0]["ip_address"]).request(PATH).status == 404

@@ -7,7 +7,6 @@ import logging
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,6 @@ from kilonova.bus.notification_sender import Notification
 from kilonova.bus.notifications import Notifications, from_conf
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import Context
-from tests.rabbitmq import virtual_host
 from tests.support.config import load_config
 
 EVENT, WHO = "thing.done", "nova-thing:h1"
@@ -175,18 +173,12 @@ def test_a_caller_that_needs_confirmation_sends_synchronously(tmp_path: Path, ca
     silent.close()
 
 
-@pytest.fixture
-def broker() -> Iterator[str]:
-    with virtual_host() as url:
-        yield url
-
-
 @pytest.mark.integration
-def test_over_a_broker_each_format_comes_to_its_topic(tmp_path: Path, broker: str) -> None:
+def test_over_a_broker_each_format_comes_to_its_topic(tmp_path: Path, rabbit_url: str) -> None:
     text = f"""
 [oslo_messaging_notifications]
 driver = messagingv2
-transport_url = {broker}
+transport_url = {rabbit_url}
 topics = old
 [notifications]
 notification_format = both
@@ -198,8 +190,8 @@ versioned_notifications_topics = new
     send_notification(made, 2, versioned=False)
     made.stop()
     assert made.sent == 2
-    assert [message["payload"] for message in messages(broker, "new.info")] == [{"number": 1}]
-    (old,) = messages(broker, "old.info")
+    assert [message["payload"] for message in messages(rabbit_url, "new.info")] == [{"number": 1}]
+    (old,) = messages(rabbit_url, "old.info")
     assert (old["payload"], old["event_type"], old["publisher_id"]) == ({"number": 2}, EVENT, WHO)
     assert old["_context_request_id"] == "req-1"
 

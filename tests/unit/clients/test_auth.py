@@ -24,11 +24,6 @@ from tests.unit.http.fake_keystone import URL, Keystone, token
 
 
 @pytest.fixture
-def keystone() -> Keystone:
-    return Keystone()
-
-
-@pytest.fixture
 def tokens(keystone: Keystone) -> ServiceTokens:
     return create_password_tokens(
         WsgiTransport(keystone), auth_url=URL, username="nova", password="secret", project_name="service"

@@ -15,11 +15,6 @@ from tests.unit.http.fake_keystone import CREDENTIALS, Keystone
 
 
 @pytest.fixture
-def keystone() -> Keystone:
-    return Keystone()
-
-
-@pytest.fixture
 def auth(keystone: Keystone) -> Auth:
     return Auth(load(warn=False), WsgiTransport(keystone), CREDENTIALS)
 

@@ -7,12 +7,7 @@ from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import ServiceUsers
 from tests.support.config import load_config
 from tests.support.waiting import advance, wait_until
-from tests.unit.http.fake_keystone import CREDENTIALS, Keystone, token
-
-
-@pytest.fixture
-def keystone():
-    return Keystone()
+from tests.unit.http.fake_keystone import CREDENTIALS, token
 
 
 @pytest.fixture

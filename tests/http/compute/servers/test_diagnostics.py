@@ -5,15 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, delete, network
 from tests.support.waiting import wait_until
 
 ZEROS = ("octets", "errors", "drop", "packets", "rate")
 
 
 def test_a_running_guest_is_described_in_the_form_of_each_version(admin: ComputeClient, demo: ComputeClient) -> None:
-    network = demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    server = boot_bare(demo, networks=[{"uuid": network}], config_drive=True)
+    server = boot_bare(demo, networks=[{"uuid": network(demo)}], config_drive=True)
     path, flavor = f"/servers/{server['id']}/diagnostics", demo.get("/flavors/42")["flavor"]
     mac = server["addresses"]["private"][0]["OS-EXT-IPS-MAC:mac_addr"]
     found = admin.at("2.48").get(path)

@@ -15,7 +15,7 @@ from kilonova.sql.engine import Database
 from kilonova.virt.driver import HostUnknown, ShareFailed
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import boot_bare, delete, network
 
 
 def texts(client: ComputeClient, server: dict[str, Any]) -> str:
@@ -49,8 +49,7 @@ def test_a_refusal_is_stored_without_a_traceback_and_one_of_an_earlier_release_i
         raise RemoteInvalid(service="network", reason="No.")
 
     monkeypatch.setattr(HttpNetwork, "create_port", create_port)
-    network = demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
-    server = boot_bare(demo, networks=[{"uuid": network}])
+    server = boot_bare(demo, networks=[{"uuid": network(demo)}])
     assert server["fault"]["code"] == 400
     assert "Traceback" not in texts(admin, server)
     with cell.write() as connection:

@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import NETWORK, boot_bare, delete
+from tests.support.resources import NETWORK, boot_bare, delete, network
 
 pytestmark = pytest.mark.slow(sample=2)
 
@@ -16,8 +16,7 @@ pytestmark = pytest.mark.slow(sample=2)
 @pytest.fixture(scope="module")
 def fixed(demo: ComputeClient) -> Iterator[dict[str, str]]:
     """Three servers with a port, by their address."""
-    (network,) = demo.get("/networks?name=private", service=NETWORK)["networks"]
-    made = [boot_bare(demo.at("2.96"), name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("b", "a", "b")]
+    made = [boot_bare(demo.at("2.96"), name=name, networks=[{"uuid": network(demo)}])["id"] for name in ("b", "a", "b")]
     ports = [demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"][0] for server in made]
     yield {port["fixed_ips"][0]["ip_address"]: port["device_id"] for port in ports}
     for server in made:
@@ -43,8 +42,7 @@ def test_an_address_finds_its_server_whole_in_part_and_as_an_expression(
 
 
 def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: ComputeClient) -> None:
-    (network,) = demo.get("/networks?name=private", service=NETWORK)["networks"]
-    server = boot_bare(demo.at("2.96"), networks=[{"uuid": network["id"]}])["id"]
+    server = boot_bare(demo.at("2.96"), networks=[{"uuid": network(demo)}])["id"]
     (port,) = demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
     address = port["fixed_ips"][0]["ip_address"]
     assert listed(demo, f"ip=^{address}$") == [server]
