@@ -36,7 +36,7 @@ from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
-from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, NotInDriver
+from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, Inventory, NotInDriver, need
 
 LOG = logging.getLogger(__name__)
 
@@ -86,6 +86,7 @@ class Dispatcher:
         max_concurrent_snapshots: int = 0,
     ) -> None:
         self._bus, self._driver, self._claims, self._state, self._on_usage_changed = bus, driver, claims, state, moved
+        self._hosts = frozenset(need(driver, Inventory).hosts())
         self._lock = threading.Lock()
         self._in_flight: dict[str, CommandId] = {}
         self._queues: dict[str, _ServerQueue] = {}
@@ -135,6 +136,9 @@ class Dispatcher:
     def _receive(self, job: _Job) -> None:
         ticket: CommandId = job.asked.ticket
         if self._stopping:
+            return
+        if ticket.host not in self._hosts:  # no report, so that the workflow treats it as any host that is down
+            LOG.warning("Command %s is dropped: this agent does not serve host %s", ticket.id, ticket.host)
             return
         try:
             admitted = self._state.admit(ticket)

@@ -113,6 +113,8 @@ class AgentReports:
         if message.silent is not None:
             self._store_faults(message.agent, {host: message.faults.get(host, UNREACHABLE) for host in message.silent})
         unknown = message.first and not self._check_hosts(message)
+        if unknown and self._directory is not None:
+            self._directory.clear_cache()
         if not message.ask:
             return HeartbeatReply(unknown=unknown, time=clock.utcnow())
         with self._cell.read() as connection:

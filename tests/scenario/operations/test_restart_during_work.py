@@ -55,6 +55,17 @@ def test_a_build_goes_on_while_the_agent_registers_its_hosts(tmp_path, monkeypat
         assert wait_for_status(cloud.admin, server, "ACTIVE")["OS-EXT-SRV-ATTR:host"] == "sim-0001"
 
 
+def test_a_deletion_ends_if_its_host_has_another_name_after_the_restart(tmp_path):
+    with start_cloud(tmp_path) as cloud:
+        server = boot(cloud.demo)["id"]
+        add_fault(cloud, "server-hold", server=server)
+        cloud.demo.ok("DELETE", f"/servers/{server}", status=204)
+        cloud.settle()
+    with start_cloud(tmp_path, config="[simulated]\nhost_prefix = new-\n") as cloud:
+        server_gone(cloud.demo, server, 40)
+        assert cloud.left() == NO_LEFTOVERS
+
+
 @pytest.mark.locking
 def test_work_that_was_under_way_at_the_end_is_finished_by_the_next_start(
     tmp_path: Path, cloud_databases: CloudDatabases

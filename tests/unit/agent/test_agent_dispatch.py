@@ -134,10 +134,10 @@ def test_a_failure_is_reported_with_its_code_and_whether_another_host_is_worth_t
     assert desk.reports[0].error.startswith("The hypervisor failed: ")
 
 
-def test_a_host_that_is_not_served_and_a_guest_that_is_not_there_are_reported(desk: DispatchHarness) -> None:
+def test_a_command_for_another_host_is_dropped_and_a_missing_guest_is_reported(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1", host="elsewhere"))
     desk.send(guest_commands.guest_device, DeviceChange(ticket(step="attach"), Disk(volume_id="v")))
-    assert [r.error_code for r in desk.reports] == ["host_unknown", "guest_not_found"]
+    assert [r.error_code for r in desk.reports] == ["guest_not_found"]
 
 
 def test_an_unexpected_error_is_reported_as_internal(bus: LocalBus, directory: Path) -> None:
