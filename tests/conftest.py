@@ -16,7 +16,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from kilonova.cmd.main import main
 from tests import exchanges
-from tests.databases import DatabasePool
+from tests.databases import CLOUD_KINDS, CloudDatabases, DatabasePool
 from tests.databases import shared as shared_databases
 from tests.support.seeds import RANDOM
 
@@ -109,3 +109,9 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DatabasePool]:
     """The databases that the tests of one process reuse."""
     with shared_databases(tmp_path_factory.mktemp("shared")) as made:
         yield made
+
+
+@pytest.fixture(scope="module", params=CLOUD_KINDS)
+def cloud_databases(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
+    """The databases for this module's cloud, parametrized by backend."""
+    return shared.cloud_databases(str(request.param))

@@ -20,7 +20,6 @@ from kilonova.embedded.network.qos import RULES
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse
 from kilonova.sql.connection import Connection
-from tests.databases import CLOUD_KINDS, CloudDatabases, DatabasePool
 from tests.http.bad_input.existing_resources import ExistingResources
 from tests.http.bad_input.request_bodies import FieldPath, build_minimal_value, iter_field_paths, with_value
 from tests.http.bad_input.services import TARGETS, Case, Target, send_request
@@ -41,11 +40,6 @@ IN_URLS = (
     *map(str, NUMBERS), "9" * 5000, "²", *map(quote, TIMES), "0001-01-01%2000:00:00", "9999-12-31%2023:59:59", "a%00b",
     "%ED%A0%80", "%FF", "%0D%0A%1B", quote("😀"), "x" * 300, "a%7B300%7D", f"gt:{2**63}", f"lt:{quote(TIMES[1])}",
 )  # fmt: skip
-
-
-@pytest.fixture(scope="module", params=CLOUD_KINDS)
-def cloud_databases(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
-    return shared.cloud_databases(str(request.param))
 
 
 cloud = cloud_fixture(each_database=True, hosts=4)

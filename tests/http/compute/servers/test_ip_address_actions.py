@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.conductor.reconcilers import network_cache
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import NETWORK, boot_bare, delete
+from tests.support.resources import NETWORK, boot_bare, delete, network
 
 pytestmark = pytest.mark.slow(sample=2)
 
@@ -21,16 +21,10 @@ def old(demo: ComputeClient) -> ComputeClient:
     return demo.at("2.43")
 
 
-@pytest.fixture(scope="module")
-def network(demo: ComputeClient) -> str:
-    """The id of the network `private`."""
-    return str(demo.get("/networks?name=private", service=NETWORK)["networks"][0]["id"])
-
-
 @pytest.fixture
-def servers(demo: ComputeClient, network: str) -> Iterator[list[str]]:
+def servers(demo: ComputeClient) -> Iterator[list[str]]:
     """Two servers on the network `private`."""
-    made = [boot_bare(demo, networks=[{"uuid": network}])["id"] for _ in range(2)]
+    made = [boot_bare(demo, networks=[{"uuid": network(demo)}])["id"] for _ in range(2)]
     yield made
     for server in made:
         delete(demo, server)
@@ -93,10 +87,10 @@ def test_a_floating_ip_that_cannot_be_used_is_refused(
     alt.refused(404, "POST", path, body)
 
 
-def test_a_fixed_address_is_added_and_removed(old: ComputeClient, servers: list[str], network: str) -> None:
+def test_a_fixed_address_is_added_and_removed(old: ComputeClient, servers: list[str]) -> None:
     server = servers[0]
     (first,) = addresses(old, server, "fixed")
-    act(old, server, "addFixedIp", networkId=network)
+    act(old, server, "addFixedIp", networkId=network(old))
     both = addresses(old, server, "fixed")
     (port,) = old.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
     assert sorted(fixed["ip_address"] for fixed in port["fixed_ips"]) == sorted(both)
@@ -116,10 +110,10 @@ def test_a_fixed_address_with_a_floating_ip_is_not_removed(old, servers, floatin
     assert "cannot be removed" in old.refused(400, "POST", f"/servers/{servers[0]}/action", body)
 
 
-def test_a_locked_server_keeps_its_fixed_addresses(old: ComputeClient, servers: list[str], network: str) -> None:
+def test_a_locked_server_keeps_its_fixed_addresses(old: ComputeClient, servers: list[str]) -> None:
     path = f"/servers/{servers[1]}/action"
     old.ok("POST", path, {"lock": None})
-    for body in {"addFixedIp": {"networkId": network}}, {"removeFixedIp": {"address": "127.100.0.1"}}:
+    for body in {"addFixedIp": {"networkId": network(old)}}, {"removeFixedIp": {"address": "127.100.0.1"}}:
         assert "is locked" in old.refused(400, "POST", path, body)
     old.ok("POST", path, {"unlock": None})
 
