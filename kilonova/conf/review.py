@@ -223,8 +223,24 @@ class _Reviewer:
             path = read_value(self._values, key, self._assignments)
             if path and not (os.path.isfile(path) and os.access(path, os.R_OK)):
                 return "suspicious", f"{format_key(key)} names {path}, which is not a readable file."
+            if path and not key.endswith(("keyfile", "key_file")) and (problem := self._check_certificate(key, path)):
+                return "suspicious", f"{format_key(key)} names {path}, which {problem}."
         if key in self._written and re.search(r"\s(#|; )", self._written[key].value):
             return "suspicious", f"The value of {format_key(key)} includes what looks like a comment."
+        return None
+
+    def _check_certificate(self, key: str, path: str) -> str | None:
+        """Return what is wrong with a file of CAs, or with a client certificate and its private key."""
+        import ssl
+
+        context, problem = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), "has no certificate in PEM format"
+        try:
+            context.load_verify_locations(path)
+            if (of_key := re.sub(r"cert(_?file)$", r"key\1", key)) != key:
+                problem = f"has no matching, unencrypted private key in itself or in {format_key(of_key)}"
+                context.load_cert_chain(path, read_value(self._values, of_key, self._assignments) or None, "")
+        except OSError:
+            return problem
         return None
 
     def _find_library(self, key: str) -> str | None:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.cmd.main import main
+from kilonova.cmd.support.certificate_generation import generate
 from kilonova.conf.load import load
 from kilonova.conf.nova_options import FACTS
 from kilonova.conf.review import review
@@ -123,6 +124,7 @@ def test_harmless_options_share_a_line_and_others_have_their_own(write, caplog):
         ("[DEFAULT]\nignored_options = libvirt.image_type", "did you mean [libvirt] images_type?"),
         ("[api]\ndhcp_domain = local # ours", "includes what looks like a comment."),
         ("[neutron]\ncafile = none.pem", "names none.pem, which is not a readable file."),
+        ("[neutron]\ncafile = nova.conf", "names nova.conf, which has no certificate in PEM format."),
     ],
 )
 def test_a_probable_mistake_is_a_warning_with_its_line(write, text, end):
@@ -188,6 +190,19 @@ def test_the_file_of_an_installer_stops_nothing_and_has_no_unknown_option(instal
     assert of_this_machine or status == (1 if unsupported else 0)
     found = [(row["result"], row["option"].partition(".")[2]) for row in rows if row not in of_this_machine]
     assert found == [("unsupported", name) for name in unsupported.split()]
+
+
+@pytest.mark.parametrize("key", ["key.pem", "other.pem", ""])
+@pytest.mark.parametrize(
+    "lines", ["[glance]\ncertfile={}\nkeyfile={}", "[oslo_messaging_rabbit]\nssl_cert_file={}\nssl_key_file={}"]
+)
+def test_a_client_certificate_needs_its_own_key(write, lines, key):
+    for name, text in zip(
+        ("cert.pem", "key.pem", "other.pem"), (*generate(["a"])[1:], generate(["b"])[2]), strict=True
+    ):
+        Path(name).write_text(text)
+    warnings = review(load([write(lines.format("cert.pem", key))], warn=False), PROCESSES).warnings
+    assert ["no matching, unencrypted private key" in text for text in warnings] == [True] * (key != "key.pem")
 
 
 def test_config_check_reports_all_mistakes_of_a_file_with_a_byte_order_mark(write, capsys):
