@@ -333,7 +333,7 @@ def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
         step -= 1
     log = checkpoint.log
     if step < back.to and not back.alternate:
-        log = msgspec.structs.replace(log, end="undone")
+        log = msgspec.structs.replace(log, end="failed" if plan.workflow.irreversible else "undone")
     return Checkpoint("undoing", step, log)
 
 

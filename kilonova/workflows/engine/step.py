@@ -335,6 +335,7 @@ class Workflow(Generic[Params, State]):
         default.
     last_return: the name of the step that is the point of no return; a later failure undoes nothing. notifies(run): the
         notifications to send when the workflow has ended.
+    irreversible: not even its first step can be taken back, so a failure or cancellation ends it as "failed".
 
     Three hooks follow the rules of step functions, and return SQL for the final transaction:
 
@@ -355,6 +356,7 @@ class Workflow(Generic[Params, State]):
     on_failed: FailureHook[Params, State] | None = None
     on_error: FailureHook[Params, State] | None = None
     notifies: Callable[[Run[Params, State]], Sequence[str]] | None = None
+    irreversible: bool = False
 
     def __post_init__(self) -> None:
         if not getattr(getattr(self.state, "__struct_config__", None), "omit_defaults", True):

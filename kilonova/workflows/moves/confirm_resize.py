@@ -42,7 +42,7 @@ _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.
 @declare
 def confirm_resize() -> Workflow[NoParams, NoState]:
     """Delete the original guest of a resized server. The resize is confirmed even if the deletion is deferred."""
-    return Workflow("confirm_resize", NoParams, NoState, (DROP_ORIGINAL,), on_failed=on_failed)
+    return Workflow("confirm_resize", NoParams, NoState, (DROP_ORIGINAL,), on_failed=on_failed, irreversible=True)
 
 
 def _find_unconfirmed(api: ApiContext, run: AnyRun) -> Migration | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from unittest import mock
 
 import pytest
 
@@ -16,7 +17,7 @@ from kilonova.compute.servers.resize import NotResized
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states
 from kilonova.db import cell_schema
-from kilonova.db.queries import servers
+from kilonova.db.queries import leak_evidence, servers
 from kilonova.workflows import server_timeline
 from tests.workflows import move_requests
 from tests.workflows.cloud import Cloud
@@ -136,6 +137,16 @@ def test_a_deletion_during_a_confirmation_releases_the_source_after_an_outage_of
     move_requests.confirm(cloud, server)
     cloud.work()
     delete_last_server(cloud, server)
+
+
+def test_a_confirmation_that_fails_is_not_recorded_as_undone(cloud):
+    server = after(cloud, booted(cloud)[0], move_requests.resize).uuid
+    with mock.patch.object(cloud.driver, "discard", side_effect=OSError):
+        move_requests.confirm(cloud, server)
+        cloud.run()
+    assert get_live_servers(cloud)[server][1].vm_state == states.ACTIVE
+    with cloud.files["cell1"].read() as connection:
+        assert ("confirm_resize", "failed") in [row[:2] for row in leak_evidence.list_workflows(connection, server)]
 
 
 def test_a_resize_is_confirmed_after_the_window(cloud: Cloud) -> None:
