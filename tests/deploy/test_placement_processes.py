@@ -5,7 +5,7 @@ from __future__ import annotations
 import http.client
 import socket
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -15,6 +15,7 @@ from kilonova.core import ids, json
 from tests.databases import KINDS
 from tests.deploy.placement_client import HEADERS, PlacementClient
 from tests.deploy.temporary_databases import databases
+from tests.support.concurrency import run_threads
 from tests.support.processes import Process, end
 
 WRITERS, TURNS, HOT = 8, 10, 40
@@ -50,23 +51,6 @@ def sides(
         yield tuple(PlacementClient(f"http://127.0.0.1:{port}") for port in ports)
 
 
-def _in_threads(count: int, work: Callable[[int], None]) -> None:
-    broken: list[BaseException] = []
-
-    def run(n: int) -> None:
-        try:
-            work(n)
-        except BaseException as error:
-            broken.append(error)
-
-    threads = [threading.Thread(target=run, args=(n,)) for n in range(count)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert broken == []
-
-
 def test_eight_writers_through_two_processes_each_read_what_they_wrote_through_the_other(
     sides: tuple[PlacementClient, PlacementClient],
 ) -> None:
@@ -89,7 +73,7 @@ def test_eight_writers_through_two_processes_each_read_what_they_wrote_through_t
             summary = there.ok("GET", f"/allocation_candidates?resources=VCPU:1&in_tree={own[n]}")["provider_summaries"]
             assert summary[own[n]]["resources"]["VCPU"]["used"] == turn + 1
 
-    _in_threads(WRITERS, work)
+    run_threads([threading.Thread(target=work, args=(n,)) for n in range(WRITERS)])
     assert sum(taken) == HOT
     for side in sides:
         assert side.used(hot) == HOT

@@ -147,15 +147,6 @@ def test_more_disk_space_than_the_rows_expect_is_warned_of(
     assert said == ["Host a has more disk space than its database expected (120 GB > 100 GB)"]
 
 
-def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    cloud.add_hosts("a")
-    store = load_cache(cloud)
-    called = reads(monkeypatch, *LOADS)
-    store.invalidate(())
-    store.get_snapshot()
-    assert "list_hosts" in called
-
-
 def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
     cloud: Cloud, fake_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,7 +72,6 @@ class PacedDatabase:
         self._database, self._name = database, name
         self.dialect, self.url = database.dialect, database.url
         self.read, self.now, self.dispose = database.read, database.now, database.dispose
-        self.inspected = database.connect_for_inspection
 
     @contextmanager
     def write(self) -> Iterator[Connection]:

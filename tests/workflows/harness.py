@@ -97,7 +97,6 @@ class FaultyDatabase:
         self._database, self._faults = database, faults
         self.dialect, self.url = database.dialect, database.url
         self.read, self.now, self.dispose = database.read, database.now, database.dispose
-        self.inspected = database.connect_for_inspection
 
     @contextmanager
     def write(self) -> Iterator[Connection]:

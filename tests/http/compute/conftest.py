@@ -13,9 +13,11 @@ import pytest
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.wiring.process_components import Cloud
+from tests.support import resources
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import boot_bare, create_user, delete
+from tests.support.resources import VOLUME, boot_bare, create_user, delete
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -80,3 +82,14 @@ def server(demo: ComputeClient) -> Iterator[dict[str, object]]:
     yield made
     if demo.status("GET", f"/servers/{made['id']}") != 404:
         delete(demo, made["id"])
+
+
+@pytest.fixture
+def volume(demo, server):
+    """A volume of demo's that is attached to `server`; deleted at the end."""
+    made = resources.volume(demo)
+    resources.attach_volume(demo, server, made)
+    yield made
+    demo.ok("DELETE", f"/servers/{server['id']}/os-volume_attachments/{made}", status=202)
+    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUME)["volume"]["status"] == "available")
+    demo.ok("DELETE", f"/volumes/{made}?cascade=true", service=VOLUME)

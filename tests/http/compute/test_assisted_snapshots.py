@@ -2,32 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
-
-import pytest
 
 from kilonova.core import ids, json
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.engine import Database
-from tests.support import resources
 from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 VOLUMES = "/volume/v3"
 PATH = "/os-assisted-volume-snapshots"
-
-
-@pytest.fixture
-def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
-    """A volume of demo's that the server has."""
-    made = resources.volume(demo)
-    resources.attach_volume(demo, server, made)
-    yield made
-    demo.ok("DELETE", f"/servers/{server['id']}/os-volume_attachments/{made}", status=202)
-    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
-    demo.ok("DELETE", f"/volumes/{made}?cascade=true", service=VOLUMES)
 
 
 def snapshot(admin: ComputeClient, demo: ComputeClient, volume: str, status: str = "creating") -> str:

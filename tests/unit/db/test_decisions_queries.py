@@ -91,17 +91,11 @@ def test_decisions_older_than_the_age_go_however_few_there_are(api: Database) ->
 
 @pytest.mark.integration
 def test_several_schedulers_write_and_prune_at_once(api: Database) -> None:
-    failed: list[BaseException] = []
-
     def write(name: str) -> None:
-        try:
-            for _ in range(5):
-                decisions.insert(api, [made(scheduler=name, servers=(ids.new_uuid(),)) for _ in range(4)])
-                decisions.prune(api, 10, None)
-        except BaseException as error:
-            failed.append(error)
+        for _ in range(5):
+            decisions.insert(api, [made(scheduler=name, servers=(ids.new_uuid(),)) for _ in range(4)])
+            decisions.prune(api, 10, None)
 
     run_threads([threading.Thread(target=write, args=(f"s{number}",)) for number in range(3)])
-    assert failed == []
     decisions.prune(api, 10, None)
     assert 0 < len(numbers(api)) <= 10

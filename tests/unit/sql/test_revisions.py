@@ -117,20 +117,17 @@ def _prepare_network(database: Database) -> None:
 def test_processes_that_start_at_once_make_a_database_and_its_rows_only_once(
     empty: Make, make: Callable[[Database], None]
 ) -> None:
-    database, together, wrong = empty(), threading.Barrier(6), []
+    database, together = empty(), threading.Barrier(6)
 
     def start() -> None:
         own = Database(database.url.render_as_string(hide_password=False))
         try:
             together.wait()
             make(own)
-        except Exception as error:
-            wrong.append(error)
         finally:
             own.dispose()
 
     run_threads([threading.Thread(target=start) for _ in range(6)])
-    assert wrong == []
     make(database)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -10,22 +9,10 @@ import pytest
 
 from kilonova.embedded.volumes.tables import VOLUMES
 from kilonova.sql.engine import Database
-from tests.support import resources
 from tests.support.compute_client import ComputeClient
 from tests.support.waiting import wait_until
 
 VOLUME: dict[str, Any] = {"service": "/volume/v3"}
-
-
-@pytest.fixture
-def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
-    """A volume that the server has."""
-    made = resources.volume(demo)
-    resources.attach_volume(demo, server, made)
-    yield made
-    demo.ok("DELETE", f"/servers/{server['id']}/os-volume_attachments/{made}", status=202)
-    wait_until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "available")
-    demo.ok("DELETE", f"/volumes/{made}", **VOLUME)
 
 
 @pytest.mark.also_with_threads

@@ -29,19 +29,6 @@ from tests.unit.placement.store.conftest import Store
 WRITERS = 8
 
 
-def _in_threads(work: Callable[[int], None]) -> list[BaseException]:
-    broken: list[BaseException] = []
-
-    def run(n: int) -> None:
-        try:
-            work(n)
-        except BaseException as error:
-            broken.append(error)
-
-    run_threads([threading.Thread(target=run, args=(n,)) for n in range(WRITERS)])
-    return broken
-
-
 @pytest.mark.integration
 def test_eight_writers_fill_hot_providers_to_the_last_unit_and_never_above(store: Store) -> None:
     hosts = [store.provider(f"host{n}", VCPU=40, MEMORY_MB=4000) for n in range(2)]
@@ -56,7 +43,7 @@ def test_eight_writers_fill_hot_providers_to_the_last_unit_and_never_above(store
             except StateConflict:
                 refused[n] += 1
 
-    assert _in_threads(work) == []
+    run_threads([threading.Thread(target=work, args=(n,)) for n in range(WRITERS)])
     assert sum(done) == 80
     assert sum(refused) == WRITERS * 16 - 80
     store.assert_consistent()
@@ -85,7 +72,7 @@ def test_eight_writers_moving_claims_between_small_providers_stay_exact(store: S
                 before = generations.get(claim.consumer)
                 generations[claim.consumer] = ((before or 0) + 1) if claim.amounts else None
 
-    assert _in_threads(work) == []
+    run_threads([threading.Thread(target=work, args=(n,)) for n in range(WRITERS)])
     store.assert_consistent()
 
 
@@ -97,7 +84,7 @@ def test_a_provider_generation_counts_the_claims_on_it(store: Store) -> None:
         for _ in range(5):
             store.claim(ids.new_uuid(), {host: {"VCPU": 1}})
 
-    assert _in_threads(work) == []
+    run_threads([threading.Thread(target=work, args=(n,)) for n in range(WRITERS)])
     with store.database.read() as connection:
         generation = connection.execute(sa.select(resource_providers.c.generation)).scalar_one()
     assert generation == 1 + WRITERS * 5
@@ -115,7 +102,7 @@ def test_one_consumer_written_by_many_is_won_once_per_generation(store: Store) -
         except ConsumerGenerationConflict:
             pass
 
-    assert _in_threads(work) == []
+    run_threads([threading.Thread(target=work, args=(n,)) for n in range(WRITERS)])
     assert len(won) == 1
     assert store.used(host) == {"VCPU": won[0] + 1}
 

@@ -40,22 +40,18 @@ def test_usage_follows_claims_owners_and_releases(store: Store) -> None:
 
 @pytest.mark.integration
 def test_usage_is_exact_after_parallel_claims_and_releases_of_one_project(store: Store) -> None:
-    host, left, errors = store.provider("host", VCPU=1000), list[str](), list[BaseException]()
+    host, left = store.provider("host", VCPU=1000), list[str]()
 
     def work() -> None:
-        try:
-            for turn in range(9):
-                consumer = ids.new_uuid()
-                store.claim(consumer, {host: {"VCPU": 3}})
-                if turn % 3:
-                    claims.release(store.writer, consumer)
-                else:
-                    left.append(consumer)
-        except BaseException as error:
-            errors.append(error)
+        for turn in range(9):
+            consumer = ids.new_uuid()
+            store.claim(consumer, {host: {"VCPU": 3}})
+            if turn % 3:
+                claims.release(store.writer, consumer)
+            else:
+                left.append(consumer)
 
     run_threads([threading.Thread(target=work) for _ in range(6)])
-    assert errors == []
     assert usages(store, "p") == {"INSTANCE": Usage(len(left), {"VCPU": 3 * len(left)})}
 
 

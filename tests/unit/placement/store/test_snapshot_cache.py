@@ -18,6 +18,7 @@ from kilonova.placement.store.schema import inventories as table
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.engine import Database
 from tests.support.clock import AdjustableClock
+from tests.support.concurrency import run_threads
 from tests.unit.placement.store.conftest import Store
 
 
@@ -57,38 +58,29 @@ def test_a_reader_keeps_the_snapshot_it_has(store: Store) -> None:
 def test_writers_and_readers_of_two_processes_miss_nothing(store: Store, other: Store) -> None:
     hosts = [store.provider(f"host{n}", VCPU=1000) for n in range(6)]
     ended = threading.Event()
-    broken: list[BaseException] = []
 
     def write(side: Store, seed: int) -> None:
         chance = random.Random(seed)
-        try:
-            for _ in range(25):
-                host = chance.choice(hosts)
-                side.claim(ids.new_uuid(), {host: {"VCPU": 1}})
-                side.used(host)
-        except BaseException as error:
-            broken.append(error)
+        for _ in range(25):
+            host = chance.choice(hosts)
+            side.claim(ids.new_uuid(), {host: {"VCPU": 1}})
+            side.used(host)
 
     def read(side: Store) -> None:
         last = 0
-        try:
-            while not ended.is_set():
-                used = sum(side.used(host)["VCPU"] for host in hosts)
-                assert used >= last, "a snapshot went back"
-                last = used
-        except BaseException as error:
-            broken.append(error)
+        while not ended.is_set():
+            used = sum(side.used(host)["VCPU"] for host in hosts)
+            assert used >= last, "a snapshot went back"
+            last = used
 
     writers = [threading.Thread(target=write, args=(side, n)) for n, side in enumerate((store, other, store, other))]
     readers = [threading.Thread(target=read, args=(side,)) for side in (store, other)]
-    for thread in (*writers, *readers):
+    for thread in readers:
         thread.start()
-    for thread in writers:
-        thread.join()
+    run_threads(writers)
     ended.set()
     for thread in readers:
         thread.join()
-    assert broken == []
     for side in (store, other):
         assert sum(side.used(host)["VCPU"] for host in hosts) == 100
         side.assert_consistent()
