@@ -2,12 +2,13 @@
 
 Only the chosen subcommand's module is imported, so that help is fast. That module has `configure(parser)` and
 `run(arguments) -> exit code`. A KilonovaError or ConfigError is printed to standard error, with exit code 1. Invalid
-options give exit code 2.
+options and a full disk give exit code 2.
 """
 
 from __future__ import annotations
 
 import argparse
+import errno
 import importlib
 import keyword
 import os
@@ -118,6 +119,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except BrokenPipeError:  # standard output was closed, for example by `head`
         sys.stderr.close()
         return 1
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        print(f"kilonova: {error.filename or 'the output'} cannot be written: the disk is full.", file=sys.stderr)
+        return 2  # for some commands, 1 is a result
 
 
 def _print_error(error: KilonovaError | ConfigError, parsed: argparse.Namespace) -> None:

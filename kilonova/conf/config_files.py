@@ -6,6 +6,7 @@ Messages never quote a whole line, because it could contain a secret.
 from __future__ import annotations
 
 import io
+import math
 import os
 import re
 from collections.abc import Iterable, Sequence
@@ -125,7 +126,11 @@ def read_value(conf: Any, key: str, assignments: Sequence[Assignment]) -> Any:
     """Return the value of a registered option. Raises ConfigError with its location if the value is invalid."""
     group, _, name = key.partition(".")
     try:
-        return (conf if group == "DEFAULT" else conf[group])[name]
+        value = (conf if group == "DEFAULT" else conf[group])[name]
+        is_factor = name.endswith(("_ratio", "_multiplier"))  # a duration may be infinite
+        if not (isinstance(value, float) and (math.isnan(value) or (is_factor and math.isinf(value)))):
+            return value
+        cause = "it is not a finite number"
     except (cfg.NoSuchOptError, cfg.NoSuchGroupError, cfg.TemplateSubstitutionError, RecursionError):
         cause = "a $ in its value refers to itself or to no option; write $$ for a dollar sign"
     except (ValueError, cfg.Error) as error:

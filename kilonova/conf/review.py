@@ -184,7 +184,7 @@ class _Reviewer:
             return None
         value = read_value(self._values, key, self._assignments)
         for number, item in enumerate(value if isinstance(value, list) else [value], 1):
-            if item and not syntax.is_valid(item):
+            if item not in (None, "") and not syntax.is_valid(item):
                 cause = f"{f'item {number}' if isinstance(value, list) else 'it'} is not {syntax.expected}."
                 if self._roles.isdisjoint(syntax.stops):
                     return "suspicious", f"{format_key(key)} is probably wrong: {cause}"
@@ -225,6 +225,10 @@ class _Reviewer:
                 return "suspicious", f"{format_key(key)} names {path}, which is not a readable file."
             if path and not key.endswith(("keyfile", "key_file")) and (problem := self._check_certificate(key, path)):
                 return "suspicious", f"{format_key(key)} names {path}, which {problem}."
+        if key == "http.key_file" and self._values.http.key_file and not self._values.http.cert_file:
+            return "suspicious", "[http] key_file has no effect without cert_file: requests are served without TLS."
+        if key == "barbican.verify_ssl_path" and (path := read_value(self._values, key, self._assignments)):
+            return None if os.path.exists(path) else ("suspicious", f"{format_key(key)} names the missing {path}.")
         if key in self._written and re.search(r"\s(#|; )", self._written[key].value):
             return "suspicious", f"The value of {format_key(key)} includes what looks like a comment."
         return None

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Final
 from urllib.parse import urlsplit
 
-from kilonova.conf.unsupported_options import LIBVIRT
+from kilonova.conf.unsupported_options import LIBVIRT, PROCESSES
 from kilonova.core.host_metrics import METRIC_NAMES
 from kilonova.core.ids import is_uuid_like
 from kilonova.core.instance_names import FIELDS, format_instance_name
@@ -91,6 +91,8 @@ SYNTAXES: Final = (
     Syntax(r"DEFAULT\.instance_name_template", _is_name_template,
            f"a template with the server's number, as in instance-%08x, or with {', '.join(FIELDS)}, as in %(uuid)s",
            ("api", "conductor")),
+    Syntax(r"DEFAULT\.(report_interval|long_rpc_timeout)", lambda text: int(text) > 0, "a positive number", PROCESSES),
+    Syntax(r"\w+\.(pool_)?timeout", lambda text: float(text) >= 0, "0 or a positive number", PROCESSES),
     Syntax(r"serial_console\.port_range", _is_port_range, "first:last, with ascending ports up to 65535", (LIBVIRT,)),
     Syntax(r"embedded\.(private|public)_cidr", lambda text: ipaddress.ip_network(text, strict=False),
            "an address range such as 10.0.0.0/24", ("embedded",)),

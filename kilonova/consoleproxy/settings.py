@@ -9,6 +9,7 @@ from typing import Any
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.consoleproxy.vnc_security import VncSecurity
+from kilonova.http.server.settings import refuse_passphrase
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,7 @@ def _create_vencrypt_context(vnc: Any) -> ssl.SSLContext:
         context.load_verify_locations(vnc.vencrypt_ca_certs)
         if vnc.vencrypt_client_cert:
             name = "vencrypt_client_cert"
-            context.load_cert_chain(vnc.vencrypt_client_cert, vnc.vencrypt_client_key or None)
+            context.load_cert_chain(vnc.vencrypt_client_cert, vnc.vencrypt_client_key or None, refuse_passphrase)
     except OSError as error:  # also an ssl.SSLError
         raise ConfigError(f"[vnc] {name} cannot be used: {(error.strerror or str(error)).lower()}.") from error
     return context

@@ -72,8 +72,11 @@ def _check_section(section: configparser.SectionProxy, keys: dict[str, list[str]
         raise KeyError(min(unknown))
     if is_logger and section.name != "logger_root" and "qualname" not in section:
         raise KeyError("qualname")
-    if name := section["class"] if is_handler else section.get("class"):
-        kind = pkgutil.resolve_name(f"logging.{name}" if hasattr(logging, name.partition(".")[0]) else name)
+    name = section["class"] if is_handler else section.get("class") or "Formatter"
+    kind = pkgutil.resolve_name(f"logging.{name}" if hasattr(logging, name.partition(".")[0]) else name)
+    if not (is_logger or is_handler):
+        kind(section.get("format", raw=True), section.get("datefmt", raw=True), section.get("style", "%", raw=True))
+    if is_handler:
         match ast.parse(section.get("args", "()").strip(), "args", "eval").body:
             case ast.Tuple([ast.Constant(str(file)), *_]) if logging.FileHandler in getattr(kind, "__mro__", ()):
                 os.stat(os.path.dirname(os.path.abspath(file)))

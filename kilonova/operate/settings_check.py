@@ -23,7 +23,7 @@ from kilonova.consoleproxy import settings as consoleproxy
 from kilonova.core import log, log_config
 from kilonova.core.errors import KilonovaError
 from kilonova.http.policy import Policy, load_compute_rules
-from kilonova.http.server.settings import load_server_settings
+from kilonova.http.server.settings import create_tls_context, load_server_settings
 from kilonova.metadata import settings as metadata
 from kilonova.placement import app, policy
 from kilonova.scheduler import registry
@@ -67,7 +67,7 @@ def check_settings(conf: Any, placement: Any, services: Collection[str], driver:
         (PROCESSES, lambda: log_config.check_file(conf.log_config_append) if conf.log_config_append else None),
         (("api", "metadata", "consoleproxy", "placement", "embedded"), partial(_check_tls, conf)),
         (("consoleproxy",), lambda: consoleproxy.from_conf(conf)),
-        (("consoleproxy",), lambda: consoleproxy.restrict_tls(tls, conf) if (tls := _check_tls(conf)) else None),
+        (("consoleproxy",), lambda: consoleproxy.restrict_tls(tls, conf) if (tls := _check_proxy_tls(conf)) else None),
         (("api", "conductor"), lambda: compute.from_conf(conf)),
         (("api", "conductor"), lambda: PasswordCipher(conf.password_keys)),
         (("api", "conductor"), lambda: _check_notifications(conf)),
@@ -118,6 +118,15 @@ def _check_tls(conf: Any) -> SSLContext | None:
         return load_server_settings(conf).tls
     except ConfigError as error:
         raise ConfigError(f"[http] cert_file cannot be used: {error}") from None
+
+
+def _check_proxy_tls(conf: Any) -> SSLContext | None:
+    try:
+        if conf.ssl_only and not conf.http.cert_file:
+            return create_tls_context(conf.cert, conf.key)
+    except ConfigError as error:
+        raise ConfigError(f"[DEFAULT] ssl_only cannot be used: {error}") from None
+    return _check_tls(conf)
 
 
 def _check_transport(conf: Any) -> None:

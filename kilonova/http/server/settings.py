@@ -5,7 +5,7 @@ from __future__ import annotations
 import resource
 import ssl
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import get_default, option, read_settings
@@ -55,11 +55,16 @@ def load_server_settings(conf: Any) -> ServerSettings:
     )
 
 
+def refuse_passphrase() -> NoReturn:
+    """Stand in for OpenSSL's prompt for the passphrase of a key, which nobody would answer for a service."""
+    raise OSError(0, "the key is encrypted")
+
+
 def create_tls_context(certificate: str, key: str | None) -> ssl.SSLContext:
     """Return the TLS context for a server's certificate. Raises ConfigError if it cannot be used."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:
-        context.load_cert_chain(certificate, key)
+        context.load_cert_chain(certificate, key, refuse_passphrase)
     except OSError as error:  # also an ssl.SSLError
         files = f"{certificate} and {key}" if key else certificate
         cause = "no PEM certificate with its key" if isinstance(error, ssl.SSLError) else str(error.strerror).lower()

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import io
 import json
 import logging
 import re
 
 import pytest
+from cryptography.hazmat.primitives import serialization as pem
 
 from kilonova.agent.hardware import build_topology
 from kilonova.agent.settings import AgentSettings
 from kilonova.all_in_one import assembly as all_in_one
 from kilonova.cmd.cloud.up import _format_notices
 from kilonova.cmd.main import main
+from kilonova.cmd.support.certificate_generation import generate
 from kilonova.conf.applications import DECLARED
 from kilonova.conf.load import load
 from kilonova.conf.review import review
@@ -81,6 +84,9 @@ def check(tmp_path, monkeypatch, capsys):
         ("[embedded]\nconnection = sqlite:///{name}", "only {service}"),
         ("[embedded]\nprivate_cidr = 10.0.0/8", "an address range"),
         ("[oslo_messaging_notifications]\ndriver = messagingv2", "needs a message broker"),
+        ("[DEFAULT]\nreport_interval = 0", "a positive number"),
+        ("[neutron]\ntimeout = -1", "a positive number"),
+        ("[DEFAULT]\nssl_only = true", "self.pem: no such file"),
     ],
 )
 def test_a_malformed_value_is_invalid_at_its_own_line(check, text, cause):
@@ -88,6 +94,11 @@ def test_a_malformed_value_is_invalid_at_its_own_line(check, text, cause):
     assert (code, problem["result"], problem["location"]) == (2, "invalid", "nova.conf:2")
     assert cause in problem["details"]
     assert "hidden" not in problem["details"]
+
+
+@pytest.mark.parametrize("text", ["[DEFAULT]\ncpu_allocation_ratio = nan", "[metrics]\nweight_multiplier = -inf"])
+def test_a_factor_must_be_finite(check, text):
+    assert re.fullmatch("nova.conf:2: .* it is not a finite number.", check(text)[1]["details"])
 
 
 def test_an_entry_that_is_no_dictionary_is_reported_at_its_own_line(check):
@@ -120,12 +131,28 @@ def test_an_entry_that_is_no_dictionary_is_reported_at_its_own_line(check):
         ("[libvirt]\nlive_migration_scheme = tls://", "a transport"),
         ("[libvirt]\nlive_migration_uri = %s/system", "a URI"),
         ("[libvirt]\nrbd_secret_uuid = UUID", "it is not a UUID"),
+        ("[http]\nkey_file = key.pem", "without TLS"),
+        ("[barbican]\nverify_ssl_path = none.pem", "the missing none.pem"),
     ],
 )
 def test_a_value_that_cannot_take_effect_causes_a_warning_at_its_own_line(check, text, cause):
     code, problem = check(text)
     assert (code, problem["result"], problem["location"]) == (1, "suspicious", "nova.conf:2")
     assert cause in problem["details"]
+
+
+def test_an_encrypted_key_is_refused_without_a_prompt(check, tmp_path):
+    _, certificate, key = generate(["localhost"])
+    form = pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.BestAvailableEncryption(b"secret")
+    encrypted = pem.load_pem_private_key(key.encode(), None).private_bytes(*form)
+    (tmp_path / "both.pem").write_bytes(certificate.encode() + encrypted)
+    assert "the key is encrypted" in check("[http]\ncert_file = both.pem")[1]["details"]
+
+
+def test_a_report_that_cannot_be_written_is_no_warning(cli, monkeypatch):
+    with io.TextIOWrapper(io.FileIO("/dev/full", "w"), write_through=True) as full:
+        monkeypatch.setattr("sys.stdout", full)
+        assert "the disk is full" in cli(["config", "check", "/dev/null"], 2).err
 
 
 def test_exclusions_are_not_taken_for_an_overlap_on_an_unknown_host(tmp_path):

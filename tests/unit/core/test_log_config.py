@@ -90,6 +90,7 @@ def test_a_file_that_discards_the_log_is_reported(set_up, capsys):
         ("class = StreamHandler", "class = Stream", r"log.ini:16: in \[handler_screen\], No module named 'Stream'"),
         ("(sys.stdout,)", "(sys.stdout,", r"log.ini:16: in \[handler_screen\], "),
         ("keys = context", "keys = other", r"log.ini:6: the section \[formatter_other\] is missing"),
+        ("ContextFormatter", "ContextFormatter\nformat = %(message", r"log.ini:20: in \[formatter_context\], Invalid"),
         ("[formatters]", "[formaters]", "log.ini: 'formatters' is missing"),
     ],
 )
