@@ -29,9 +29,8 @@ class OwnErrorFormat:
     def format_unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
         """Return 404 for an unknown path, or 405 for a method that the path does not support."""
         if not allow:
-            return self.format_fault(
-                404, f"{environ.get('PATH_INFO') or '/'} is not a path that is served.", environ, None
-            )
+            path = (environ.get("PATH_INFO") or "/").encode("latin-1", "replace").decode(errors="replace")
+            return self.format_fault(404, f"{path} is not a path that is served.", environ, None)
         text = f"The method {environ['REQUEST_METHOD']} is not served on this path."
         status, headers, body = self.format_fault(405, text, environ, None)
         return status, (*headers, ("Allow", ", ".join(allow))), body

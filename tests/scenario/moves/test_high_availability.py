@@ -56,6 +56,7 @@ def test_a_failed_host_is_fenced_and_each_server_is_recovered_or_named(here, com
     wait_for_status(here.admin, paused, "PAUSED")
     create_aggregate(here.admin, "rack", ONE)
     assert "Hosts in mode recover: 1." in command("ha", "enable", "--aggregate", "rack")[1]
+    assert "/hosts/a/ü/recovery-plan is not a path" in command("ha", "plan", "a/ü")[1]
     code, text = command("ha", "plan", ONE, "--format=json")
     planned = {row["server"]: row["reason"] for row in json.loads(text)}
     assert (code, next(iter(planned))) == (1, urgent)
