@@ -12,6 +12,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -171,6 +172,7 @@ def main(words: Sequence[str] | None = None) -> int:
     if arguments.github:
         print(format_jobs(parts))
     elif arguments.list:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # for `| head`
         print(f"{'PART':<26}TIME  {'GROUPS':<15} CONTENTS")
         for part in parts:
             print(f"{part.name:<23}{part.minutes:>3} min  {' '.join(part.groups):<15} {part.about}")
