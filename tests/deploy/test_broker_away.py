@@ -14,6 +14,7 @@ from kilonova.bus.interface import BrokerUnavailable
 from kilonova.conf.load import load
 from kilonova.core.errors import Unavailable
 from tests.rabbitmq import KillableBroker
+from tests.support.concurrency import run_threads
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -46,11 +47,7 @@ def connect(broker: KillableBroker) -> Iterator[Callable[..., AmqpBus]]:
         return made[-1]
 
     yield make
-    closing = [threading.Thread(target=bus.close) for bus in made]
-    for thread in closing:
-        thread.start()
-    for thread in closing:
-        thread.join()
+    run_threads([threading.Thread(target=bus.close) for bus in made])
 
 
 def is_call_successful(bus: AmqpBus) -> bool:

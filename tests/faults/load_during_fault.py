@@ -19,6 +19,7 @@ from kilonova.http.transport import WsgiTransport
 from tests.support.api_client import Response
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import login
+from tests.support.concurrency import run_threads
 from tests.support.resources import delete, image, wait_for_status
 from tests.support.waiting import wait_until
 
@@ -96,11 +97,7 @@ def send_requests_continuously(kinds: Mapping[str, Ask], seconds: float = SECOND
             number += 1
             time.sleep(PAUSE)
 
-    workers = [threading.Thread(target=work, args=(number,)) for number in range(WORKERS)]
-    for worker in workers:
-        worker.start()
-    for worker in workers:
-        worker.join()
+    run_threads([threading.Thread(target=work, args=(number,)) for number in range(WORKERS)])
     return seen
 
 

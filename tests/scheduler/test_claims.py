@@ -14,7 +14,6 @@ from kilonova.cells import group_hosts
 from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.core import ids
-from kilonova.core.context import Context
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec
 from kilonova.scheduler import pipeline, registry
@@ -25,7 +24,6 @@ from tests.scheduler.destinations import ask, scheduler
 from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec, recent_traces
 
 pytestmark = pytest.mark.slow(sample=2)
-CONTEXT = Context(overwrite=False)
 
 
 def winners(found: Destinations) -> list[str]:

@@ -11,13 +11,12 @@ from kilonova.bus import calls, guest_commands
 from kilonova.bus.guest import GuestSpec
 from kilonova.conductor.service import Conductor
 from kilonova.core.errors import TryAgain
-from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step, Workflow
 from tests.support.clock import AdjustableClock
-from tests.unit.workflows.engine_harness import Seen, steps, traced_function, waiting
+from tests.unit.workflows.engine_harness import EngineHarness, Seen, steps, traced_function, waiting
 from tests.workflows.harness import (
     Faults,
     ManualPool,
@@ -56,12 +55,7 @@ class ConductorPair:
         while sum(pool.run() for pool in (self.pool, *self.pools.values())):
             pass
 
-    def row(self, id_: str = "w1") -> sql.Row:
-        database, tables = self.api.database(CELL)
-        with database.read() as connection:
-            found = sql.Journal(database, tables, "test").load(connection, id_)
-        assert found is not None
-        return found
+    row = EngineHarness.row
 
     def expire(self) -> None:
         expire_leases(*self.api.database(CELL))

@@ -7,7 +7,6 @@ from itertools import product
 from kilonova.placement.candidates.request import Query, RequestGroup
 from kilonova.placement.candidates.snapshot import ProviderRecord
 
-Found = tuple[tuple[str, ...], ...]
 Needs = tuple[tuple[int, int], ...]
 """Amounts by resource class."""
 Slot = tuple[RequestGroup, Needs]
