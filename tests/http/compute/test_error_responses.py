@@ -224,8 +224,10 @@ def test_a_snapshot_is_not_taken_by_several_servers(demo: ComputeClient, admin: 
     newer = demo.at("2.60")
     both = [boot_bare(demo)["id"] for _ in range(2)]
     for server in both:
-        newer.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": shared}})
+        request = "POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": shared}}
+        newer.ok(*request)
         wait_for_volume_status(demo, shared, "in-use")
+        assert "attached to the server already" in newer.refused(400, *request)
     info = {"snapshot_id": UNKNOWN, "type": "qcow2", "new_file": "f"}
     body = {"snapshot": {"volume_id": shared, "create_info": info}}
     said = admin.refused(400, "POST", "/os-assisted-volume-snapshots", body)

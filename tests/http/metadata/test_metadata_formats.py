@@ -23,18 +23,8 @@ def address(guest: Guest) -> str:
 def test_the_root_lists_the_versions_of_ec2_to_anybody(place: MetadataCloud, guest: Guest) -> None:
     answer = guest.request("", X_Instance_ID="")
     assert answer.status == 200
-    assert answer.data.decode().split("\n") == [
-        "1.0",
-        "2007-01-19",
-        "2007-03-01",
-        "2007-08-29",
-        "2007-10-10",
-        "2007-12-15",
-        "2008-02-01",
-        "2008-09-01",
-        "2009-04-04",
-        "latest",
-    ]
+    dates = "2007-01-19 2007-03-01 2007-08-29 2007-10-10 2007-12-15 2008-02-01 2008-09-01 2009-04-04"
+    assert answer.data.decode().split("\n") == ["1.0", *dates.split(), "latest"]
 
 
 @pytest.mark.parametrize(

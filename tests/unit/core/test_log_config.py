@@ -84,6 +84,7 @@ def test_a_file_that_discards_the_log_is_reported(set_up, capsys):
     ("old", "new", "text"),
     [
         ("[loggers]\n", "", "log.ini:1: a line with a section"),
+        ("[loggers]", "\ufeff[loggers]", ".* log.ini:1: save the file as UTF-8"),
         ("level = INFO", "level INFO", "log.ini:12: the line has no ="),
         ("level = INFO", "level = LOUD", r"log.ini:10: in \[logger_nova\], Unknown level: 'LOUD'"),
         ("handlers = screen", "handlers = scren", r"log.ini:10: in \[logger_nova\], 'scren' is missing"),
