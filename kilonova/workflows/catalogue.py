@@ -27,7 +27,7 @@ def check(declared: tuple[Workflow[Any, Any], ...]) -> None:
 
     An action's workflow must exist, and none of its parameters may be named like a field of `ActionRecord`.
     """
-    names = [workflow.name for workflow in declared]
+    names = [name for workflow in declared for name in (workflow.name, *workflow.former_names)]
     if duplicates := {name for name in names if names.count(name) > 1}:
         raise ValueError(f"Two workflows have the same name: {', '.join(sorted(duplicates))}.")
     params = {workflow.name: getattr(workflow.params, "__struct_fields__", ()) for workflow in declared}

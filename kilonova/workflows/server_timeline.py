@@ -20,6 +20,7 @@ from kilonova.db.queries import decisions
 from kilonova.db.queries.workflows import journal_history, journal_statements
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import now_ms
+from kilonova.workflows.engine.stored_steps import get_step_name
 from kilonova.workflows.engine.timeline import Period
 
 MAX_ACTIONS: Final = 30
@@ -102,16 +103,8 @@ def _add_workflow(action: ActionTimeline, row: journal_history.WorkflowRecord) -
         action.result, action.end = RUNNING, now_ms()
         if log.since:
             action.periods.append(
-                state_machine.build_period(log, get_step_name(row.name, row.step), RUNNING, action.end)
+                state_machine.build_period(log, get_step_name(row.name, row.step, log), RUNNING, action.end)
             )
     elif log.failure is not None:
         action.result = "cancelled" if log.failure.code == state_machine.CANCELLED else "failed"
         action.error = log.failure.text
-
-
-def get_step_name(name: str, step: int) -> str:
-    """Return the name of a workflow's step by its index, or the workflow's own name if it is of another release."""
-    from kilonova.workflows.catalogue import WORKFLOWS  # it imports this module, like all of the package
-
-    steps = next((state_machine.flatten(workflow).steps for workflow in WORKFLOWS if workflow.name == name), ())
-    return steps[step].name if 0 <= step < len(steps) else name

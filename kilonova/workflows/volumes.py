@@ -151,10 +151,7 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
 
 
 def unplug(api: ApiContext, run: VolumeRun) -> Outcome[VolumeState]:
-    """Wait for a swap or a lost detach of the volume, and remove the disk from the guest.
-
-    The wait is no step of its own, because running workflows store their position as a step index.
-    """
+    """Wait for a swap or a lost detach of the volume, and remove the disk from the guest."""
     if run.params.after and _WAITED not in run.notes:
         waiting = wait_for_workflows(lambda run: run.params.after, 2 * COPY_S)(api, run)
         if isinstance(waiting, Parked):

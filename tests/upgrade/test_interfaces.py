@@ -9,10 +9,13 @@ import pytest
 
 from kilonova.core.aliases import ALIASES
 from kilonova.core.public_api import AREAS
+from kilonova.workflows import catalogue
+from kilonova.workflows.engine.numbered_steps import NUMBERED_STEPS
+from kilonova.workflows.engine.step import NOTHING, Step, Workflow
 from tools.distribution import Failure
 from tools.interfaces.__main__ import describe_tree
 from tools.interfaces.compare import describe_imported, find_breaks
-from tools.interfaces.describe import describe_others, parameters, python_entries
+from tools.interfaces.describe import describe_others, parameters, python_entries, workflows
 from tools.released import RELEASES, export, release_names
 
 pytestmark = pytest.mark.slow(sample=2)
@@ -28,12 +31,21 @@ def others():
 
 
 @pytest.mark.parametrize("release", release_names())
-@pytest.mark.parametrize("kind", ["python", "entry points", "commands", "options", "routes"])
+@pytest.mark.parametrize("kind", ["python", "entry points", "commands", "options", "routes", "workflows"])
 def test_nothing_of_a_release_is_gone_or_has_changed_incompatibly(release, kind, others):
     released = record(release)[kind]
     assert len(released) >= 5
     current = describe_imported(released) if kind == "python" else others[kind]
     assert find_breaks(released, current) == [], "see docs/contributing/howto/release.md#compatibility"
+
+
+@pytest.mark.parametrize("release", ["66f92a6", "cd224b9", "9cb1806"])
+def test_the_step_numbers_of_a_release_without_names_mean_its_steps(release):
+    released = {name: tuple(facts["steps"]) for name, facts in record(release)["workflows"].items()}
+    read_as = {name: NUMBERED_STEPS[name][: len(steps)] for name, steps in released.items()}
+    # The only step of `power` in 66f92a6 is read as the wait that now precedes it, so it is repeated.
+    assert read_as == released | ({"power": ("settle",)} if release == "66f92a6" else {})
+    assert release != "9cb1806" or released == NUMBERED_STEPS
 
 
 def test_the_declared_names_exist():
@@ -125,6 +137,26 @@ def test_a_signature_must_accept_all_earlier_calls(before, now, compatible):
 )
 def test_commands_options_and_routes_must_accept_all_earlier_input(before, now, compatible):
     assert (find_breaks({"x": before}, {"x": now}) == []) == compatible
+
+
+@pytest.mark.parametrize(
+    ("name", "steps", "former", "compatible"),
+    [
+        ("w", "xaybz", {}, True),
+        ("w", "a", {}, False),
+        ("w", "ac", {}, False),
+        ("w", "ba", {}, False),
+        ("w", "ac", {"former_steps": {"b": "c"}}, True),
+        ("w", "a", {"former_steps": {"b": "a"}}, True),
+        ("w", "ca", {"former_steps": {"b": "c"}}, False),
+        ("v", "ab", {}, False),
+        ("v", "ab", {"former_names": ("w",)}, True),
+    ],
+)
+def test_a_released_step_or_workflow_goes_only_with_a_mapping(name, steps, former, compatible, monkeypatch):
+    declared = Workflow(name, dict, dict, tuple(Step(step, NOTHING, NOTHING) for step in steps), **former)
+    monkeypatch.setattr(catalogue, "WORKFLOWS", [declared])
+    assert (find_breaks({"w": {"steps": {"a": 0, "b": 1}}}, dict(workflows())) == []) == compatible
 
 
 def breaks_of_class(before, now):

@@ -250,11 +250,11 @@ class StepFailure:
 
 def failures_of(runner: ScenarioRunner, scenario: Scenario) -> list[StepFailure]:
     """Return every possible failure of every step of the workflows that a scenario runs."""
-    found = []
+    found, plain = [], runner.plain(scenario)
     for workflow in WORKFLOWS:
-        if workflow.name in runner.plain(scenario).runs:
+        if not {workflow.name, *workflow.former_names}.isdisjoint(plain.runs):
             alternates = [step for item in workflow.steps if isinstance(item, Alternates) for step in item.steps]
-            for step in _flat(workflow):
+            for step in (step for step in _flat(workflow) if not step.only_with or step.name in plain.steps):
                 kinds = (False, True) if step in alternates else (False,)
                 found += [StepFailure(workflow, step, late, kind) for late in (False, True) for kind in kinds]
     return found

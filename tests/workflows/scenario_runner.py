@@ -20,6 +20,7 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.workflows.journal import Journal
+from kilonova.workflows.engine import state_machine
 from tests.workflows.checkpoint import Checkpoint, restore, save
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Change, Faults
@@ -102,7 +103,8 @@ class ScenarioResult:
 
     points: the fault points passed, up to a disturbance. answered: how many of them came before the API response; None
     if the request failed. server: empty for scenarios without a server. runs: names of the workflows that ran, in order
-    of completion, those in the API database first. failed: the workflows that did not succeed.
+    of completion, those in the API database first. failed: the workflows that did not succeed. steps: the names of
+    their steps.
     """
 
     points: tuple[str, ...]
@@ -112,6 +114,7 @@ class ScenarioResult:
     server: str
     runs: tuple[str, ...]
     failed: tuple[str, ...]
+    steps: frozenset[str]
 
 
 class ScenarioRunner:
@@ -174,8 +177,9 @@ class ScenarioRunner:
         self._end(scenario, failed=failed, repaired=faults.repaired)
         after = _summarize_state(cloud, self.server)
         ran = [found for id_, found in _workflows(cloud).items() if id_ not in known]
-        runs, not_done = tuple(name for name, _ in ran), tuple(name for name, state in ran if state != "done")
-        return ScenarioResult(tuple(faults.passed), answered, before, after, self.server, runs, not_done)
+        runs, not_done = tuple(name for name, _, _ in ran), tuple(name for name, state, _ in ran if state != "done")
+        steps = frozenset(step for _, _, log in ran for step in state_machine.decode(log).steps)
+        return ScenarioResult(tuple(faults.passed), answered, before, after, self.server, runs, not_done, steps)
 
     def survive(
         self, scenario: Scenario, result: ScenarioResult, number: int, killed: Checkpoint, change: Change | None = None
@@ -256,11 +260,11 @@ def _summarize_state(cloud: Cloud, uuid: str) -> StateSummary:
     )
 
 
-def _workflows(cloud: Cloud) -> dict[str, tuple[str, str]]:
-    """Return all journaled workflows as {id: (name, state)}, ordered by their last change."""
-    found: dict[str, tuple[str, str]] = {}
+def _workflows(cloud: Cloud) -> dict[str, tuple[str, str, str]]:
+    """Return all journaled workflows as {id: (name, state, log)}, ordered by their last change."""
+    found: dict[str, tuple[str, str, str]] = {}
     for database, tables in cloud.databases():
         with database.read() as connection:
             rows = connection.execute(tables.workflows.select().order_by(tables.workflows.c.updated_at))
-            found |= {row.id: (row.name, row.state) for row in rows}
+            found |= {row.id: (row.name, row.state, row.log) for row in rows}
     return found

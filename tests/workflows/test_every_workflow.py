@@ -63,7 +63,11 @@ def test_killed_anywhere(runner, scenario, most):
 
 @cases(ONE_PER_WORKFLOW, sampled=())
 def test_killed_anywhere_while_its_last_step_fails(runner, scenario, most):
-    own = [one for one in failures_of(runner, scenario) if one.workflow.name == scenario.runs[-1]]
+    own = [
+        one
+        for one in failures_of(runner, scenario)
+        if scenario.runs[-1] in (one.workflow.name, *one.workflow.former_names)
+    ]
     assert fault_injection.kill(runner, scenario, [one for one in own if one.late and not one.retriable][-1], most) > 0
 
 

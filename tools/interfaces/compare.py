@@ -107,6 +107,14 @@ def _covers(before: list[Any], now: list[Any]) -> bool:
     return all(any(start <= first and last <= end for start, end in merged) for first, last in before)
 
 
+def _keeps_steps(before: dict[str, int], now: dict[str, int]) -> bool:
+    """Return whether each released step of a workflow still has a position, in the same order."""
+    if not before.keys() <= now.keys():
+        return False
+    positions = [now[name] for name in sorted(before, key=before.__getitem__)]
+    return positions == sorted(positions)
+
+
 def _never(_before: Any, _now: Any) -> bool:
     return False
 
@@ -122,5 +130,6 @@ _RULES: dict[str, Callable[[Any, Any], bool]] = {
     "min": lambda before, now: now is None or (before is not None and now <= before),
     "max": lambda before, now: now is None or (before is not None and now >= before),
     "versions": _covers,
+    "steps": _keeps_steps,
 }
 """For each fact of an entry, whether a change from one value to another is compatible."""

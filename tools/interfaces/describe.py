@@ -1,4 +1,4 @@
-"""Describes the public interfaces of the importable `kilonova`: Python names, commands, options and routes.
+"""Describes the public interfaces of the importable `kilonova`: Python names, commands, options, routes, workflows.
 
 As a script it reads the areas of the public API as JSON from standard input, and prints the description. It also runs
 against earlier releases, so it imports from the repository only inside functions, and only names that all releases
@@ -192,6 +192,15 @@ def routes() -> Entries:
     yield from ((route, {"versions": sorted(spans)}) for route, spans in found.items())
 
 
+def workflows() -> Entries:
+    """Yield each name under which a workflow may be journaled, with the position of each present or former step."""
+    for workflow in importlib.import_module("kilonova.workflows.catalogue").WORKFLOWS:
+        names = [step.name for item in workflow.steps for step in getattr(item, "steps", (item,))]
+        successors = dict(zip(names, names, strict=True)) | dict(getattr(workflow, "former_steps", {}))
+        facts = {"steps": {name: names.index(successor) for name, successor in successors.items()}}
+        yield from ((name, facts) for name in (workflow.name, *getattr(workflow, "former_names", ())))
+
+
 def describe(areas: Sequence[Any]) -> dict[str, dict[str, Facts]]:
     """Return all interfaces by kind. Areas whose entry-point groups the code does not load are left out."""
     source = "".join(path.read_text(encoding="utf-8") for path in (_root() / "kilonova").rglob("*.py"))
@@ -206,6 +215,7 @@ def describe_others(areas: Sequence[Any]) -> dict[str, dict[str, Facts]]:
         "commands": dict(commands()),
         "options": dict(options()),
         "routes": dict(routes()),
+        "workflows": dict(workflows()),
     }
 
 

@@ -15,8 +15,9 @@ from kilonova.http.fields import Int, Param, Query, Str
 from kilonova.http.operation import Op
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.step import COMMAND
+from kilonova.workflows.engine.stored_steps import get_step_name
 from kilonova.workflows.engine.timeline import CLEANUP, POLLING
-from kilonova.workflows.server_timeline import get_step_name, to_milliseconds
+from kilonova.workflows.server_timeline import to_milliseconds
 
 _TEXTS = (Param(name, Str(0, 255)) for name in ("known", "zone", "search"))
 _QUERY = Query((*_TEXTS, Param("offset", Int(0, 10**6)), Param("hosts", Str(0, 8000))), strict=True)
@@ -66,7 +67,7 @@ def describe_workflow(row: WaitingWorkflow) -> dict[str, Any]:
     waits_for, milliseconds, error = _find_wait(row, log)
     since = datetime.fromtimestamp(milliseconds / 1000, UTC).replace(tzinfo=None)
     return {
-        "step": CLEANUP if log and log.end else get_step_name(row.name, row.step),
+        "step": row.name if log is None else CLEANUP if log.end else get_step_name(row.name, row.step, log),
         "waits_for": waits_for,
         "since": clock.iso_z(since),
         "seconds": max(0, int((clock.utcnow() - since).total_seconds())),

@@ -49,7 +49,7 @@ from kilonova.db.queries.workflows import journal
 from kilonova.db.queries.workflows.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.workflows import failure_notifications
-from kilonova.workflows.create.build_parameters import Build
+from kilonova.workflows.create.build_parameters import WITH_ACCELERATORS, Build
 from kilonova.workflows.engine.step import NOTHING, Done, Outcome, Run, Step, Workflow, declare
 from kilonova.workflows.steps import late_heartbeats
 from kilonova.workflows.steps.request_guard import RequestLost
@@ -295,7 +295,7 @@ def _create_build_workflow(
     )
     return NewWorkflow(
         id=get_build_id(run.id, server.uuid),
-        name="build" if profile is None else "build_with_accelerators",
+        name="build" if profile is None else WITH_ACCELERATORS,
         subject=server.uuid,
         params=params,
         context=run.ctx.to_message(),

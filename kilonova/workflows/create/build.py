@@ -29,7 +29,14 @@ from kilonova.workflows.create.build_devices import (
     release_volumes,
     undo_devices,
 )
-from kilonova.workflows.create.build_parameters import Build, BuildRun, BuildState, get_server, is_repeated
+from kilonova.workflows.create.build_parameters import (
+    WITH_ACCELERATORS,
+    Build,
+    BuildRun,
+    BuildState,
+    get_server,
+    is_repeated,
+)
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
@@ -50,33 +57,15 @@ from kilonova.workflows.steps.guest_spec import build_guest, store_choices
 @declare
 def build() -> Workflow[Build, BuildState]:
     """Build a server on its claimed host. If that host fails, retry on the next alternate host."""
-    return _build_workflow("build")
-
-
-@declare
-def build_with_accelerators() -> Workflow[Build, BuildState]:
-    """Build a server that needs accelerators (its flavor has a device profile), and bind the accelerators.
-
-    This is separate from the workflow `build`. Running workflows store their position as a step index, so adding a step
-    to `build` would break builds that are in progress during an upgrade.
-    """
-    return _build_workflow(
-        "build_with_accelerators",
-        Step(
-            "accelerators",
-            lambda api, run: accelerators.bind(
-                api, run, run.params.device_profile, run.params.project_id, _get_selection(run)
-            ),
-            lambda api, run: accelerators.release(api, run, run.params.device_profile),
-            why="Devices are bound to the provider that the claim has chosen.",
-            tries=TRIES,
-        ),
+    steps = (Alternates(_list_steps(), next_candidate=has_next_candidate, retriable=is_retriable),)
+    return Workflow(
+        "build", Build, BuildState, steps, on_done=complete, on_failed=on_failed, former_names=(WITH_ACCELERATORS,)
     )
 
 
-def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflow[Build, BuildState]:
+def _list_steps() -> tuple[Step[Build, BuildState], ...]:
     destroy = command(guest_destroy, build=_build_destroy_request, host=_get_host, seconds=600)
-    steps = (
+    return (
         Step(
             "claim",
             claim,
@@ -84,7 +73,14 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
             why="First, so that no other server takes the capacity. Its undo runs last.",
             at_once=lambda _api, run: Done() if run.attempt == 1 and run.params.group is None else None,
         ),
-        *after_claim,
+        Step(
+            "accelerators",
+            bind_accelerators,
+            lambda api, run: accelerators.release(api, run, run.params.device_profile),
+            why="Only with a device profile. Devices are bound to the provider that the claim has chosen.",
+            tries=TRIES,
+            only_with="device_profile",
+        ),
         Step(
             "networking",
             agent_commands.retry_while_unreachable(networking, _get_host),
@@ -125,8 +121,6 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
             at_once=skip_plug_if_running,
         ),
     )
-    alternates = Alternates(steps, next_candidate=has_next_candidate, retriable=is_retriable)
-    return Workflow(name, Build, BuildState, (alternates,), on_done=complete, on_failed=on_failed)
 
 
 _BEING_DELETED = ("deleting", "soft-deleting")
@@ -192,6 +186,11 @@ def unclaim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
 def _update_server(connection: Connection, uuid: str, values: dict[str, Any]) -> None:
     servers.update(connection, uuid, values)
+
+
+def bind_accelerators(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
+    """Bind the devices of the flavor's device profile on the claimed host."""
+    return accelerators.bind(api, run, run.params.device_profile, run.params.project_id, _get_selection(run))
 
 
 # -- networking ----------------------------------------------------------------------------------------------------

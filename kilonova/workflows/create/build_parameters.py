@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -13,6 +13,10 @@ from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import Server, normalize_vifs
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Run
+
+WITH_ACCELERATORS: Final = "build_with_accelerators"
+"""The name under which a build with accelerators is journaled, because conductors of release 0.2.0 bind them only then.
+"""
 
 
 class Build(msgspec.Struct, frozen=True, omit_defaults=True):

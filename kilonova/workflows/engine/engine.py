@@ -28,7 +28,7 @@ from kilonova.db.queries.workflows import journal as sql
 from kilonova.db.queries.workflows import journal_statements
 from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.transient_errors import log_failure, to_try_again
-from kilonova.workflows.engine import state_machine, step_runner
+from kilonova.workflows.engine import step_runner
 from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import to_event_payload
 from kilonova.workflows.engine.compensations import Compensations
@@ -38,8 +38,9 @@ from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_e
 from kilonova.workflows.engine.leases import Leases
 from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
 from kilonova.workflows.engine.settings import EngineSettings
-from kilonova.workflows.engine.state_machine import Checkpoint, Plan
+from kilonova.workflows.engine.state_machine import Checkpoint
 from kilonova.workflows.engine.step import CANCEL, COMMAND, CommandFailed, DeliveredEvent, Workflow
+from kilonova.workflows.engine.stored_steps import Plans
 from kilonova.workflows.engine.timers import Timers, TimerThread
 
 LOG = logging.getLogger(__name__)
@@ -66,7 +67,7 @@ class Engine:
         self.settings = s = settings or EngineSettings()
         self.me, self.host = me, host or me
         self._api = api
-        self._plans: dict[str, Plan] = {workflow.name: state_machine.flatten(workflow) for workflow in workflows}
+        self._plans = Plans(workflows)
         self._pool = pool or runtime.get().create_pool("workflow", self.settings.threads, service="conductor")
         self._timers: Timers = timers or TimerThread("deadlines")
         self._lock = threading.Lock()

@@ -7,13 +7,13 @@ actions.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 
 from kilonova.db.queries.workflows import journal as sql
 from kilonova.db.queries.workflows import journal_statements
 from kilonova.sql.connection import Connection
 from kilonova.sql.open_transaction import share_with_reads
-from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine import state_machine, stored_steps
 from kilonova.workflows.engine.run import ActiveRun, Entry, now_ms
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
 from kilonova.workflows.engine.step import ENDED, UnknownWorkflow, Write
@@ -93,9 +93,8 @@ def claim(
             else (state_machine.adopt(run.plan, run.checkpoint, now_ms(), entry.outage), ())
         )
         run.checkpoint = checkpoint
-        epoch = journal.take_ownership(
-            connection, row, state=checkpoint.state, step=checkpoint.step, log=state_machine.encode(checkpoint.log)
-        )
+        log = stored_steps.encode(run.name, run.plan, checkpoint)
+        epoch = journal.take_ownership(connection, row, state=checkpoint.state, step=checkpoint.step, log=log)
         entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
         for write in writes:
             _execute(write, connection)
@@ -112,19 +111,16 @@ def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], Acti
     return new_run(row)
 
 
-def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoint] | None:
+def read_entry(row: sql.Row, plans: stored_steps.Plans) -> tuple[Plan, Checkpoint] | None:
     """Return a workflow's list of steps and its stored progress, given the workflow's database row.
 
     Logs an error and returns None if this release of Kilonova cannot run the workflow.
     """
     try:
-        log = state_machine.decode(row.log)
-        if row.name not in plans:
-            raise UnknownWorkflow(name=row.name)
-    except (state_machine.JournalNewer, UnknownWorkflow) as error:
+        return plans.read(row)
+    except (state_machine.JournalNewer, UnknownWorkflow, stored_steps.UnknownSteps) as error:
         LOG.error("Workflow %s is left to other conductors: %s", row.id, error)
         return None
-    return plans[row.name], Checkpoint(row.state, row.step, log)
 
 
 def _write_checkpoint(
@@ -137,7 +133,7 @@ def _write_checkpoint(
         run.epoch,
         state=checkpoint.state,
         step=checkpoint.step,
-        log=state_machine.encode(checkpoint.log),
+        log=stored_steps.encode(run.name, run.plan, checkpoint),
         wake_ms=wake_ms,
         error=None if failure is None else f"{failure.step}: {failure.code}: {failure.text}",
     )

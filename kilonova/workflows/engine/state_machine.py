@@ -2,11 +2,13 @@
 
 A checkpoint is a workflow's stored progress: its state, the index of its current step, and a log. Normally the current
 step is the one in progress. During a rollback, it is the next step to undo. When `log.end` is set, only the final
-failure handler is left to run. Nothing here reads the clock or does I/O.
+failure handler is left to run. Nothing here reads the clock or does I/O. Indexes refer to the `Plan`; `stored_steps`
+converts them when another release has written the checkpoint.
 """
 
 from __future__ import annotations
 
+from collections.abc import Set
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -51,6 +53,8 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
     end: the workflow's outcome; None until only its final failure handler is left to run.
     timeline: the timings of earlier tries of steps.
     activity: the timings of the current try.
+    steps: the names of the steps that the stored indexes refer to; empty if release 0.2.0 or earlier wrote it.
+    skipped: steps that a release added after the workflow had passed their place. They are not undone.
     """
 
     attempt: int = 1
@@ -64,6 +68,8 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
     end: Literal["", "undone", "failed"] = ""
     timeline: tuple[Period, ...] = ()
     activity: Activity = _IDLE
+    steps: tuple[str, ...] = ()
+    skipped: tuple[str, ...] = ()
     format: int = 0  # only in the stored text, so that it is never omitted as a default
 
 
@@ -109,6 +115,7 @@ class Plan:
 
     workflow: Workflow[Any, Any]
     steps: tuple[Step[Any, Any], ...]
+    names: tuple[str, ...]
     group: range
     alternates: Alternates[Any, Any] | None
     last_return: int
@@ -125,9 +132,9 @@ _ENCODER = msgspec.json.Encoder()
 _DECODER, _HEADER_DECODER = msgspec.json.Decoder(Log), msgspec.json.Decoder(_Header)
 
 
-def encode(log: Log) -> str:
-    """Encode a workflow's progress log as JSON, in the current format version."""
-    return _ENCODER.encode(msgspec.structs.replace(log, format=FORMAT)).decode()
+def encode(log: Log, version: int = FORMAT) -> str:
+    """Encode a workflow's progress log as JSON. version: the format version that a reader needs."""
+    return _ENCODER.encode(msgspec.structs.replace(log, format=version)).decode()
 
 
 def decode(text: str) -> Log:
@@ -138,18 +145,20 @@ def decode(text: str) -> Log:
     return msgspec.structs.replace(_DECODER.decode(text), format=0)
 
 
-def flatten(workflow: Workflow[Any, Any]) -> Plan:
+def flatten(workflow: Workflow[Any, Any], without: Set[str] = frozenset()) -> Plan:
+    """Return the plan of a workflow. without: the names of optional steps to leave out."""
     steps: list[Step[Any, Any]] = []
     group, alternates = range(0), None
     for item in workflow.steps:
         if isinstance(item, Alternates):
-            group, alternates = range(len(steps), len(steps) + len(item.steps)), item
-            steps.extend(item.steps)
-        else:
+            inner = [step for step in item.steps if step.name not in without]
+            group, alternates = range(len(steps), len(steps) + len(inner)), item
+            steps.extend(inner)
+        elif item.name not in without:
             steps.append(item)
-    names = [step.name for step in steps]
+    names = tuple(step.name for step in steps)
     last = names.index(workflow.last_return) if workflow.last_return else len(steps)
-    return Plan(workflow, tuple(steps), group, alternates, last)
+    return Plan(workflow, tuple(steps), names, group, alternates, last)
 
 
 def start(checkpoint: Checkpoint, now: int) -> Checkpoint:
@@ -242,6 +251,7 @@ def start_next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoi
         checkpoint.log,
         attempt=checkpoint.log.attempt + 1,
         outputs=outputs,
+        skipped=tuple(name for name in checkpoint.log.skipped if name not in inner),
         back=None,
         failure=None,
         since=now,
@@ -323,13 +333,13 @@ def _advance_log(checkpoint: Checkpoint, name: str, result: str, now: int, **cha
 
 
 def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
-    """Return a workflow's progress (checkpoint) with its rollback advanced past the steps that have no undo.
+    """Return a workflow's progress (checkpoint) with its rollback advanced past the steps with nothing to undo.
 
     If no step is left to undo, the workflow continues with its failure handler, or with the next alternate host.
     """
     back = checkpoint.log.back or Rollback(0)
     step = checkpoint.step
-    while step >= back.to and plan.steps[step].undo is NOTHING:
+    while step >= back.to and (plan.steps[step].undo is NOTHING or plan.names[step] in checkpoint.log.skipped):
         step -= 1
     log = checkpoint.log
     if step < back.to and not back.alternate:

@@ -20,7 +20,7 @@ This module knows nothing of servers, hosts or volumes.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
@@ -290,6 +290,8 @@ class Step(Generic[Params, State]):
     at_once: an optional shortcut that returns the step's outcome if the step needs only the databases, else None. It
     saves a commit, because it shares the transaction of the previous step, or the one that claims the workflow. The
     step's task_state is then skipped. It cannot be combined with `event` or `notifies`.
+
+    only_with: the name of a parameter. A workflow in which that parameter is empty or false does not have the step.
     """
 
     name: str
@@ -305,6 +307,7 @@ class Step(Generic[Params, State]):
     event_host: Callable[[Run[Params, State]], str | None] | None = None
     prior_event: tuple[str, Callable[[Run[Params, State]], str | None]] | None = None
     notifies: tuple[str, ...] = ()
+    only_with: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -329,7 +332,10 @@ FailureHook = Callable[[Any, Run[Params, State], Failure], Write | None]
 
 @dataclass(frozen=True, slots=True)
 class Workflow(Generic[Params, State]):
-    """A named list of steps. The name is stored in the database, so it must never change.
+    """A named list of steps. The journal stores the names of the workflow and of its steps (see `stored_steps`).
+
+    former_names: other names under which releases have journaled it.
+    former_steps: for each released step that was renamed or removed, the step that now does its work and its undo.
 
     params, state: the struct types of its parameters and state, stored by field name. Every field of the state has a
         default.
@@ -357,17 +363,29 @@ class Workflow(Generic[Params, State]):
     on_error: FailureHook[Params, State] | None = None
     notifies: Callable[[Run[Params, State]], Sequence[str]] | None = None
     irreversible: bool = False
+    former_names: tuple[str, ...] = ()
+    former_steps: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if not getattr(getattr(self.state, "__struct_config__", None), "omit_defaults", True):
             raise ValueError(f"workflow {self.name}: declare its state {self.state.__name__} with omit_defaults=True")
-        names = [step.name for item in self.steps for step in (item.steps if isinstance(item, Alternates) else (item,))]
+        steps = [step for item in self.steps for step in (item.steps if isinstance(item, Alternates) else (item,))]
+        names = [step.name for step in steps]
         if not names or len(set(names)) != len(names):
             raise ValueError(f"workflow {self.name}: step names must be there and differ: {names}")
         if self.last_return is not None and self.last_return not in names:
             raise ValueError(f"workflow {self.name}: last_return names no step: {self.last_return}")
         if sum(isinstance(item, Alternates) for item in self.steps) > 1:
             raise ValueError(f"workflow {self.name}: one Alternates at most")
+        if any(former in names or present not in names for former, present in self.former_steps.items()):
+            raise ValueError(f"workflow {self.name}: former_steps must map names that are gone to present steps")
+        for step in (step for step in steps if step.only_with):
+            if step.only_with not in getattr(self.params, "__struct_fields__", ()) or step.name == self.last_return:
+                raise ValueError(f"workflow {self.name}: {step.name} needs a parameter, and cannot be last_return")
+
+    def get_step_name(self, stored: str) -> str:
+        """Return the present name of a step that the journal names."""
+        return self.former_steps.get(stored, stored)
 
 
 AnyStep = Step[Any, Any]

@@ -40,11 +40,11 @@ def test_an_entry_without_a_format_is_run(lab):
 def test_an_entry_of_a_newer_format_is_left_unchanged(lab, caplog):
     seen = []
     lab.open_steps(*steps(seen, "a"))
-    begin_with_log(lab, '{"format": 2, "attempt": "of another type"}')
+    begin_with_log(lab, '{"format": 3, "attempt": "of another type"}')
     before = lab.row()
     run(lab)
     assert (seen, lab.row(), lab.engine.live, lab.engine.poll()) == ([], before, 0, 0)
-    assert "has format 2, and this version of Kilonova reads formats up to 1" in caplog.text
+    assert "has format 3, and this version of Kilonova reads formats up to 2" in caplog.text
 
 
 def test_the_format_is_no_part_of_a_decoded_log():

@@ -22,12 +22,15 @@ from kilonova.db.queries.workflows.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
-FORMAT = 1
-"""The format version of a workflow's parameters, step numbers and log. Stored in the log as `format` (default 1).
+FORMAT = 2
+"""The newest format version of a workflow's parameters and log. Stored in the log as `format` (default 1).
 
-Increment it for changes that older releases would misread; their conductors skip workflows of a newer format.
+Increment it for changes that older releases would misread; their conductors skip workflows of a newer format. In
+format 2, step numbers have a meaning only together with the names in the log.
 """
-_NEW_LOG = json.dump_str({"format": FORMAT})
+FIRST_FORMAT = 1
+"""The format of entries that conductors of release 0.2.0 cannot misread (see `engine.stored_steps`)."""
+_NEW_LOG = json.dump_str({"format": FIRST_FORMAT})
 
 
 class LostWorkflow(KilonovaError):
