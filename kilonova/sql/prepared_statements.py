@@ -20,9 +20,11 @@ Parameters = Mapping[str, Any]
 Names = tuple[str, ...] | None
 
 _LENGTHS: Final = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 768, 1024)
-"""IN list lengths that get their own SQL text. Other lists are padded to the next length with their last value."""
+"""IN list lengths that get their own SQL text. Shorter lists are padded to the next length with their last value.
+The texts for longer ones are not kept."""
 _PADDING: Final = {size: next(n for n in _LENGTHS if n >= size) - size for size in range(_LENGTHS[-1])}
 _CACHE_SIZE: Final = 2048  # statements
+_MAX_LAYOUTS: Final = 64  # SQL texts of one statement
 
 
 class PreparedStatement:
@@ -128,7 +130,11 @@ class PreparedStatement:
         lengths = tuple(map(len, lists.values()))
         layout = self._layouts.get(lengths)
         if layout is None:
-            layout = self._layouts[lengths] = self._build_layout(lists)
+            layout = self._build_layout(lists)
+            if len(self._layouts) >= _MAX_LAYOUTS:  # the lengths of several lists combine
+                self._layouts.clear()
+            if max(lengths) <= _LENGTHS[-1]:
+                self._layouts[lengths] = layout
         text, names = layout
         positional: list[Any] = []
         for name in names:

@@ -1,5 +1,7 @@
 """Statements that are built for each call are compiled once, and keep their own values."""
 
+import itertools
+
 import pytest
 import sqlalchemy as sa
 
@@ -37,6 +39,19 @@ def test_statements_of_one_structure_are_compiled_once_and_use_their_own_values(
     compiled = count_compiled(database)
     assert work(2) == [(2, "d2", 9), (11, "new1", 7), (12, "new2", 7)]
     assert count_compiled(database) == compiled
+
+
+def test_lists_of_many_lengths_leave_few_texts_in_memory(database):
+    ids, names = (sa.bindparam(name, expanding=True) for name in ("ids", "names"))
+    statement = sa.select(DISKS.c.id).where(DISKS.c.id.in_(ids), DISKS.c.name.in_(names))
+    with database.read() as connection:
+        layouts = connection._statements.get(statement, None, False)[0]._layouts
+        for length in range(1025, 1030):
+            assert connection.execute(statement, {"ids": range(length), "names": ["d2"]}).scalars() == [2]
+        assert not layouts
+        for first, second in itertools.product((2, 3, 4, 6, 8, 12, 16, 24, 32), repeat=2):
+            assert connection.execute(statement, {"ids": range(first), "names": ["d1"] * second}).scalars() == [1]
+        assert 0 < len(layouts) <= 64
 
 
 def test_a_parameter_without_a_value_does_not_get_that_of_a_similar_statement(database):
