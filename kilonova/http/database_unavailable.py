@@ -6,9 +6,8 @@ import logging
 from typing import Final
 
 from kilonova.core.errors import TryAgain
-from kilonova.sql.deadlocks import is_deadlock
 from kilonova.sql.error_kinds import format_error
-from kilonova.sql.transient_errors import TransientFailure, to_try_again
+from kilonova.sql.transient_errors import to_try_again
 
 LOG = logging.getLogger(__name__)
 
@@ -19,11 +18,7 @@ RETRY_AFTER: Final = (("Retry-After", RETRY_AFTER_SECONDS),)
 
 def to_retry_error(error: Exception, operation: str) -> TryAgain | None:
     """Log a transient error and return the TryAgain to send with RETRY_AFTER; return None for other errors."""
-    retry_error = (
-        TransientFailure(what="Other requests were changing the same data")
-        if is_deadlock(error)
-        else to_try_again(error)
-    )
+    retry_error = to_try_again(error)
     if retry_error is not None:
         LOG.error("%s failed for now: %s", operation, format_error(error))
     return retry_error

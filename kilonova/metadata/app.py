@@ -62,7 +62,7 @@ class MetadataApp:
                 LOG.error("%s failed: %s", log.truncate(environ.get("PATH_INFO", "")), error.text)
             return format_plain_error(error.status, error.text, environ)
         except Exception as error:
-            if to_try_again(error) or deadlocks.is_deadlock(error):
+            if to_try_again(error):
                 raise  # the middleware responds with 503
             LOG.exception("Unexpected exception in %s", environ.get("PATH_INFO", ""))
             return format_plain_error(500, "The metadata service has failed; try again.", environ)

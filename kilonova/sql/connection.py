@@ -7,10 +7,12 @@ from typing import Any, Final, Protocol
 
 import sqlalchemy as sa
 
-from kilonova.sql import statement_tracing
-from kilonova.sql.error_kinds import NODE_UNUSABLE
+from kilonova.core import clock
+from kilonova.sql import server_sessions, statement_tracing
+from kilonova.sql.error_kinds import is_node_unusable
 from kilonova.sql.prepared_statements import PreparedStatement, StatementCache, get_statement_cache
 from kilonova.sql.upsert import build_increment
+from kilonova.sql.watchdog import Watchdog, get_watched
 
 POSITIONAL: Final = "format"
 """The `paramstyle` that `Connection` needs on PostgreSQL and MariaDB engines. SQLite keeps its default."""
@@ -100,6 +102,8 @@ class Connection:
         "_first_callbacks",
         "_pooled",
         "_statements",
+        "_watch",
+        "_watched",
         "added",
         "after_commit",
         "announced",
@@ -110,10 +114,13 @@ class Connection:
         "on_change",
     )
 
-    def __init__(self, pooled: Any, dialect: sa.Dialect, observer: Observer | None = None) -> None:
+    def __init__(
+        self, pooled: Any, dialect: sa.Dialect, observer: Observer | None = None, watch: Watchdog | None = None
+    ) -> None:
         """Wrap `pooled`, a raw connection checked out from SQLAlchemy's pool."""
         self._pooled, self.observer, self.dialect = pooled, observer, dialect
         self.driver: Any = pooled.driver_connection
+        self._watch, self._watched = watch, get_watched(self.driver)
         self.info: dict[Any, Any] = pooled.info
         self.after_commit: list[Callable[[], None]] = []
         self._first_callbacks = 0
@@ -141,6 +148,19 @@ class Connection:
         block each other as briefly as possible and cannot deadlock.
         """
         self.added[table, key] = self.added.get((table, key), 0) + amount
+
+    def find_server_problem(self) -> str | None:
+        """Return why the server accepts no writes, and discard the connection then. Raises SQLAlchemy's errors."""
+        if self._watch is None or self._watched is None:
+            return None
+        try:
+            with self._watched.waiting():
+                problem = server_sessions.find_problem(self.driver, self.dialect.name)
+        except self.dialect.loaded_dbapi.Error as error:
+            raise self._translate_error(error, "the check of the server") from error
+        if problem is not None:
+            self._watch.note_loss(self.driver)
+        return problem
 
     def _write_sums(self) -> None:
         rows: dict[sa.Table, list[dict[str, Any]]] = {}
@@ -177,12 +197,16 @@ class Connection:
             traced.add(text)
         if observer is not None:
             observer.before(self, text)
+        if (watched := self._watched) is not None:  # not `watched.waiting()`, which costs more
+            watched.waiting_since = clock.monotonic()
         try:
             cursor = self.driver.cursor()
             if many:
                 cursor.executemany(text, values)
             else:
                 cursor.execute(text, values)
+            if watched is not None:
+                watched.waiting_since = None
             description = cursor.description
             rows = prepared.convert_rows(description, cursor.fetchall()) if description else []
             rowcount = cursor.rowcount
@@ -204,7 +228,7 @@ class Connection:
         if observer is not None:
             observer.before(self, "COMMIT")
         try:
-            self.driver.commit()
+            self._wait_for(self.driver.commit)
         except self.dialect.loaded_dbapi.Error as error:
             raise self._translate_error(error, "COMMIT") from error
         if observer is not None:
@@ -215,17 +239,29 @@ class Connection:
         if self._pooled.dbapi_connection is None:
             return  # it is broken
         try:
-            self.driver.rollback()
+            self._wait_for(self.driver.rollback)
         except self.dialect.loaded_dbapi.Error as error:
             self._pooled.invalidate(error)
+
+    def _wait_for(self, call: Callable[[], object]) -> None:
+        if (watched := self._watched) is not None:
+            watched.waiting_since = clock.monotonic()
+        call()
+        if watched is not None:
+            watched.waiting_since = None
 
     def _translate_error(self, error: Any, text: str, values: Any = None, cursor: Any = None) -> BaseException:
         """Convert a driver error to SQLAlchemy's, and discard the connection if it is broken.
 
-        A connection to an unusable MariaDB node is discarded too, so that the load balancer can choose another node.
+        A connection to an unusable node is discarded too, so that the load balancer can choose another node. In both
+        cases the pools' other connections probably share its fate, and are replaced.
         """
-        lost = self.dialect.is_disconnect(error, self.driver, cursor) or next(iter(error.args), None) in NODE_UNUSABLE
+        if self._watched is not None:
+            self._watched.waiting_since = None
+        lost = self.dialect.is_disconnect(error, self.driver, cursor) or is_node_unusable(error)
         if lost:
+            if self._watch is not None:
+                self._watch.note_loss(self.driver)
             self._pooled.invalidate(error)
         dbapi_error = self.dialect.loaded_dbapi.Error
         translated: BaseException = sa.exc.DBAPIError.instance(

@@ -68,15 +68,15 @@ def wait(
 
 
 def probe(database: Database) -> str | None:
-    """Send one test query. Returns the driver's error message if the database is unreachable, otherwise None."""
+    """Test the database. Returns why it is unreachable or accepts no writes, or else None."""
     try:
         with database.read() as connection:
             connection.execute(_PING)
+            return connection.find_server_problem()
     except sa.exc.SQLAlchemyError as error:
         if not is_unreachable(error):
             raise
         return format_error(error)
-    return None
 
 
 @contextmanager

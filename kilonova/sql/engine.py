@@ -26,7 +26,7 @@ from kilonova.sql.connection import POSITIONAL, ChangeListener, Connection, Obse
 from kilonova.sql.local_store import LOCK_TIMEOUT
 from kilonova.sql.spare_connections import SpareConnections
 from kilonova.sql.urls import create_engine, parse
-from kilonova.sql.watchdog import Watchdog, get_connect_timeouts
+from kilonova.sql.watchdog import Watchdog
 from kilonova.sql.write_lock import WriteLock
 
 LOG = logging.getLogger(__name__)
@@ -73,7 +73,7 @@ class Database:
         """Called after a commit, on the same thread, with the ids passed to `Connection.announce`."""
         self.on_change: ChangeListener | None = None
         """Called by the queries of watched tables. Without it they do not read the changed rows."""
-        self._watch = None if self.dialect == "sqlite" else Watchdog(self.url)
+        self.watch = None if self.dialect == "sqlite" else Watchdog(self.url)
         if small:
             self._writer = self._reader = _create_small_engine(self.url, pool_size + max_overflow, synchronous)
         else:
@@ -82,9 +82,9 @@ class Database:
             event.listen(
                 self._writer, "connect", _build_pragma_listener(f"synchronous={synchronous}", "busy_timeout=0")
             )
-        most = 0 if small else _MAX_SQLITE_SPARE if self._watch is None else sys.maxsize
-        self._for_writes = SpareConnections(self._writer, most, self._watch)
-        self._for_reads = SpareConnections(self._reader, most, self._watch)
+        most = 0 if small else _MAX_SQLITE_SPARE if self.watch is None else sys.maxsize
+        self._for_writes = SpareConnections(self._writer, most, self.watch, writes=True)
+        self._for_reads = SpareConnections(self._reader, most, self.watch)
 
     @contextmanager
     def read(self) -> Iterator[Connection]:
@@ -97,7 +97,7 @@ class Database:
             return
         pooled = self._for_reads.take()
         try:
-            yield Connection(pooled, self._reader.dialect, self.observer)
+            yield Connection(pooled, self._reader.dialect, self.observer, self.watch)
         finally:
             self._for_reads.put(pooled)
 
@@ -134,7 +134,7 @@ class Database:
     @contextmanager
     def _transaction(self, lock: WriteLock | None) -> Iterator[Connection]:
         pooled = self._for_writes.take()
-        connection = Connection(pooled, self._writer.dialect, self.observer)
+        connection = Connection(pooled, self._writer.dialect, self.observer, self.watch)
         connection.on_change = self.on_change
         outer, self._writing.connection = self._writing.connection, connection
         try:
@@ -159,8 +159,8 @@ class Database:
 
     def dispose(self) -> None:
         """Close all connections. The object must not be used afterwards."""
-        if self._watch is not None:
-            self._watch.stop()
+        if self.watch is not None:
+            self.watch.stop()
         self._for_reads.release()
         self._for_writes.release()
         self._writer.dispose()
@@ -214,7 +214,7 @@ def _create_engines(url: URL, pool_size: int, max_overflow: int, pool_timeout: f
         for each in (writer, reader):
             event.listen(each, "connect", _prepare_sqlite)
         return writer, reader
-    common["connect_args"], common["paramstyle"] = get_connect_timeouts(url), POSITIONAL
+    common["paramstyle"] = POSITIONAL
     common["pool_reset_on_return"] = None  # no transaction is open then: `write` has ended its own, reads have none
     writer = create_engine(url, isolation_level="READ COMMITTED", **common)
     reader = create_engine(url, isolation_level="AUTOCOMMIT", skip_autocommit_rollback=True, **common)

@@ -4,18 +4,29 @@ from __future__ import annotations
 
 import sqlite3
 import sys
-from typing import Any, Final
+from typing import Any
 
-NODE_UNUSABLE: Final = frozenset((1047, 1290))
-"""Error codes of a MariaDB node that is out of sync with its Galera cluster, or read-only after a failover."""
+from kilonova.sql.server_sessions import PROBLEMS
+
 _MARIADB_CLIENT_ERRORS = range(2000, 3000)  # raised by the client library: no connection, or a broken one
-_MARIADB_CONNECTION_REFUSED = (
-    frozenset((1040, 1044, 1045, 1049, 1053, 1129, 1130, 1203, 1226, 1698, 1927)) | NODE_UNUSABLE
-)
-"""Server errors: too many connections, unknown user or database, host blocked, shutdown, connection killed."""
-_SQLSTATE_UNREACHABLE = ("08", "28", "3D", "53", "57")
-"""SQLSTATE classes: connection, authorization, unknown database, insufficient resources, operator intervention."""
-_QUERY_CANCELED = "57014"  # a statement time-out or a cancel request
+_MARIADB_NODE_UNUSABLE = frozenset((
+    1047,  # a Galera node outside the primary component
+    1290, 1792, 1836,  # read-only
+    1053, 1152, 1184, 1927, 4031,  # the server shuts down, or has ended the session
+    1158, 1159, 1160, 1161,  # the server's network errors
+    1180, 3100,  # replication failed during COMMIT
+    9001, 9002,  # ProxySQL has no backend
+))  # fmt: skip
+_MARIADB_REFUSED = frozenset((
+    1044, 1045, 1049, 1129, 1130, 1698,  # unknown user or database, host blocked
+    1021, 1037, 1038, 1040, 1041, 1114, 1135, 1203, 1226,  # no disk space, memory, thread or connection
+))  # fmt: skip
+_SQLSTATE_NODE_UNUSABLE = ("08", "25006", "25P03", "25P04", "57P")
+"""Beginnings of SQLSTATEs: connection (also PgBouncer's errors), read-only, transaction timeouts, shutdown or start."""
+_SQLSTATE_REFUSED = ("28", "3D", "53", "58")  # authorization, unknown database, insufficient resources, I/O error
+_LOCK_CONFLICTS = (1205, 1213, 1317, "40001", "40P01", "55P03")
+"""Lock timeouts, deadlocks and serialization failures. Galera also interrupts the statement that loses a conflict."""
+_REFUSALS = ("FATAL:", "fe_sendauth:", "Access denied", "Unknown database")  # psycopg has no code for a failed login
 
 
 def is_sqlalchemy_error(error: BaseException, kind: str = "SQLAlchemyError") -> bool:
@@ -28,29 +39,57 @@ def get_driver_error(error: BaseException) -> Any:
     return getattr(error, "orig", None) if is_sqlalchemy_error(error, "DBAPIError") else None
 
 
-def is_unreachable(error: BaseException) -> bool:
-    """Return whether an error means that the database is unreachable, not that the statement is faulty.
+def _get_code(cause: Any) -> int | str | None:
+    """Return MariaDB's error number or PostgreSQL's SQLSTATE of a driver's error."""
+    number = next(iter(cause.args), None)
+    return number if isinstance(number, int) else getattr(cause, "sqlstate", None)
 
-    That covers timeouts and refused or dropped connections. OperationalError alone is not enough: PyMySQL raises it for
-    a missing column value, psycopg for a deadlock, SQLite for a missing table.
+
+def is_node_unusable(cause: BaseException) -> bool:
+    """Return whether a driver's error calls for a new connection, which a load balancer may give to another node."""
+    code = _get_code(cause)
+    if isinstance(code, str):
+        return code.startswith(_SQLSTATE_NODE_UNUSABLE)
+    return code is not None and (code in _MARIADB_CLIENT_ERRORS or code in _MARIADB_NODE_UNUSABLE)
+
+
+def has_server_refused(cause: BaseException) -> bool:
+    """Return whether a driver's error comes from a running server, such as one that has too many connections."""
+    code = _get_code(cause)
+    if isinstance(code, int):
+        return code not in _MARIADB_CLIENT_ERRORS
+    return code is not None or format_error(cause).startswith(_REFUSALS)
+
+
+def is_unreachable(error: BaseException) -> bool:
+    """Return whether an error means that the database is unavailable, not that the statement is faulty.
+
+    That covers timeouts, refused or dropped connections, and read-only servers. The class does not tell: PyMySQL raises
+    OperationalError for a missing column value, SQLite for a missing table, and psycopg InternalError on a standby.
     """
-    if not is_sqlalchemy_error(error, "OperationalError"):
-        return is_sqlalchemy_error(error, "InterfaceError") or is_sqlalchemy_error(error, "TimeoutError")
-    cause = get_driver_error(error)
-    number, state = next(iter(cause.args), None), getattr(cause, "sqlstate", None)
-    if getattr(error, "connection_invalidated", False):
+    if is_sqlalchemy_error(error, "InterfaceError") or is_sqlalchemy_error(error, "TimeoutError"):
         return True
-    if isinstance(number, int):
-        return number in _MARIADB_CLIENT_ERRORS or number in _MARIADB_CONNECTION_REFUSED
-    if state is not None:
-        return state != _QUERY_CANCELED and state[:2] in _SQLSTATE_UNREACHABLE
-    return getattr(cause, "sqlite_errorcode", None) != sqlite3.SQLITE_ERROR
+    if (cause := get_driver_error(error)) is None:
+        return False
+    if getattr(error, "connection_invalidated", False) or is_node_unusable(cause):
+        return True
+    if (code := _get_code(cause)) is not None:
+        return code.startswith(_SQLSTATE_REFUSED) if isinstance(code, str) else code in _MARIADB_REFUSED
+    is_faulty = getattr(cause, "sqlite_errorcode", None) == sqlite3.SQLITE_ERROR
+    return is_sqlalchemy_error(error, "OperationalError") and not is_faulty
+
+
+def is_lock_conflict(error: BaseException) -> bool:
+    """Return whether a statement failed because of another transaction, so that a later attempt may succeed."""
+    cause = get_driver_error(error)
+    return cause is not None and _get_code(cause) in _LOCK_CONFLICTS
 
 
 def describe_unreachable(reason: str) -> str:
-    """Return what an unreachable database does, given the driver's message. psycopg has no code for a failed login."""
-    has_answered = reason.startswith(("FATAL:", "fe_sendauth:", "Access denied", "Unknown database"))
-    return f"{'refuses the connection' if has_answered else 'does not answer'}: {reason}"
+    """Return what an unreachable database does, given the driver's message."""
+    if reason in PROBLEMS:
+        return f"is unavailable: {reason}"
+    return f"{'refuses the connection' if reason.startswith(_REFUSALS) else 'does not answer'}: {reason}"
 
 
 def is_value_refused(error: BaseException) -> bool:

@@ -17,6 +17,7 @@ from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable
 from kilonova.sql.engine import JSON_CODEC
 from kilonova.sql.error_kinds import format_error, is_unreachable
 from kilonova.sql.urls import create_engine, mask_password, parse
+from kilonova.sql.watchdog import watch_engine
 
 _DRIVER = re.compile(r"^([a-z]+)\+\w+:")
 
@@ -29,12 +30,13 @@ def open_snapshot(address: str) -> Iterator[Connection]:
     here. Raises DatabaseUrlInvalid, DatabaseUnreachable and DatabaseRejected.
     """
     url = parse(_DRIVER.sub(r"\1:", address))
-    engine = _create_engine(url)
-    try:
-        with translate_errors(url), engine.connect() as connection, connection.begin():
-            yield connection
-    finally:
-        engine.dispose()
+    with (
+        watch_engine(_create_engine(url)) as engine,
+        translate_errors(url),
+        engine.connect() as connection,
+        connection.begin(),
+    ):
+        yield connection
 
 
 @contextmanager
@@ -42,11 +44,8 @@ def open_for_writing(address: str) -> Iterator[Connection]:
     """Yield a connection whose transaction is rolled back unless the caller commits it. Raises as `open_snapshot`."""
     url = parse(_DRIVER.sub(r"\1:", address))
     engine = create_engine(url, poolclass=NullPool)
-    try:
-        with translate_errors(url), engine.connect() as connection:
-            yield connection
-    finally:
-        engine.dispose()
+    with watch_engine(engine), translate_errors(url), engine.connect() as connection:
+        yield connection
 
 
 @contextmanager
@@ -63,8 +62,9 @@ def _create_engine(url: URL) -> sa.Engine:
     if url.get_backend_name() == "sqlite":
         return _create_sqlite_engine(url)
     options = {"postgresql_readonly": True} if url.get_backend_name() == "postgresql" else {}
-    engine = create_engine(url, poolclass=NullPool, isolation_level="REPEATABLE READ", **JSON_CODEC)
-    return engine.execution_options(**options)
+    return create_engine(
+        url, poolclass=NullPool, isolation_level="REPEATABLE READ", execution_options=options, **JSON_CODEC
+    )
 
 
 def _create_sqlite_engine(url: URL) -> sa.Engine:

@@ -240,9 +240,11 @@ def _create_engine(database: Database) -> sa.Engine:
     On SQLite it does not enforce foreign keys: alembic alters a table by copying and dropping it, and the drop would
     delete the rows that refer to it. The transaction holds the file's write lock from the start.
     """
-    if database.dialect != "sqlite":
+    if database.watch is not None:
         options = {"paramstyle": own.POSITIONAL, "isolation_level": "READ COMMITTED", **JSON_CODEC}
-        return create_engine(database.url, poolclass=NullPool, **options)
+        watched = create_engine(database.url, poolclass=NullPool, **options)
+        database.watch.attach(watched)
+        return watched
     settings = {"isolation_level": None, "timeout": _LOCK_SECONDS}
     engine = sa.create_engine(database.url, poolclass=NullPool, connect_args=settings, **JSON_CODEC)
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN IMMEDIATE"))
@@ -270,8 +272,9 @@ def _locked_transaction(connection: Connection) -> Iterator[None]:
         with connection.begin():
             yield
     finally:
-        connection.execute(_MARIADB_UNLOCK, name)
-        connection.commit()
+        if not connection.invalidated:
+            connection.execute(_MARIADB_UNLOCK, name)
+            connection.commit()
 
 
 def _read_revision(connection: Connection) -> str | None:

@@ -9,6 +9,7 @@ from sqlalchemy.engine import URL
 
 from kilonova.sql.engine import Database
 from kilonova.sql.urls import create_engine
+from kilonova.sql.watchdog import watch_engine
 
 _CONNECTIONS: Final = 6
 _GALERA: Final = sa.text("SHOW VARIABLES WHERE variable_name IN ('wsrep_on', 'wsrep_node_name')")
@@ -19,13 +20,14 @@ def list_galera_nodes(url: URL) -> list[str]:
     """Open several connections and return the names of the Galera nodes they reach; empty if it is not Galera."""
     if url.get_backend_name() not in ("mysql", "mariadb"):
         return []
-    engine, nodes = create_engine(url, poolclass=sa.NullPool), set()
-    for _ in range(_CONNECTIONS):
-        with engine.connect() as connection:
-            variables = {name: value for name, value in connection.execute(_GALERA)}  # noqa: C416 - a result has `keys`
-        if variables.get("wsrep_on") != "ON":
-            return []
-        nodes.add(str(variables["wsrep_node_name"]))
+    nodes = set()
+    with watch_engine(create_engine(url, poolclass=sa.NullPool)) as engine:
+        for _ in range(_CONNECTIONS):
+            with engine.connect() as connection:
+                variables = {row[0]: row[1] for row in connection.execute(_GALERA)}
+            if variables.get("wsrep_on") != "ON":
+                return []
+            nodes.add(str(variables["wsrep_node_name"]))
     return sorted(nodes)
 
 

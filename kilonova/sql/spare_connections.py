@@ -26,15 +26,16 @@ class SpareConnections:
 
     most: the maximum number of spare connections. They count against the limits of the pool.
     watch: the watchdog of a database server; None for SQLite.
+    writes: whether the connections run transactions.
     """
 
-    def __init__(self, engine: sa.Engine, most: int, watch: Watchdog | None = None) -> None:
+    def __init__(self, engine: sa.Engine, most: int, watch: Watchdog | None = None, *, writes: bool = False) -> None:
         self.engine, self.most, self._watch = engine, most, watch
         self._spare: list[Any] = []
         self._waiting: list[None] = []  # one item for each thread that may be waiting for the pool
         if watch is not None:
-            watch.attach(engine, self._release_idle)
-            event.listen(engine, "checkout", self._ping_if_idle)
+            watch.attach(engine, self._release_idle, short_transactions=writes)
+            event.listen(engine, "checkout", self._check_on_checkout)
 
     def __len__(self) -> int:
         return len(self._spare)
@@ -42,7 +43,7 @@ class SpareConnections:
     def take(self) -> Any:
         """Return a connection. Raises SQLAlchemy's errors."""
         if self._watch is not None:
-            self._watch.check_not_hung()
+            self._watch.begin_use()
         return self._take_spare() or self._take_from_pool()
 
     def put(self, pooled: Any) -> None:
@@ -52,7 +53,6 @@ class SpareConnections:
             return
         if self._watch is not None:
             pooled.info[_IDLE_SINCE] = clock.monotonic()
-            self._watch.end_use(pooled)
         if len(self._spare) >= self.most:
             pooled.close()
             return
@@ -71,12 +71,10 @@ class SpareConnections:
             pooled = self._spare.pop()
         except IndexError:
             return None
-        if self._watch is not None:
-            if _is_idle(pooled):
-                pooled.close()
-                self.release()  # the others are older
-                return None
-            self._watch.begin_use(pooled)
+        if self._watch is not None and (_is_idle(pooled) or self._watch.is_outdated(pooled.dbapi_connection)):
+            pooled.close()
+            self.release()  # the others are older
+            return None
         return pooled
 
     def _take_from_pool(self) -> Any:
@@ -99,14 +97,21 @@ class SpareConnections:
                     self._spare.remove(pooled)
                     pooled.close()
 
-    def _ping_if_idle(self, connection: Any, record: Any, _proxy: Any) -> None:
-        record.info.setdefault(_IDLE_SINCE, clock.monotonic())
-        if _is_idle(record):
+    def _check_on_checkout(self, connection: Any, record: Any, _proxy: Any) -> None:
+        """Make the pool replace a connection that is outdated, or idle and broken. A new one is accepted."""
+        assert self._watch is not None
+        self._watch.begin_use()
+        if _IDLE_SINCE not in record.info:
+            record.info[_IDLE_SINCE] = clock.monotonic()
+        elif self._watch.is_outdated(connection):
+            raise sa.exc.DisconnectionError
+        elif _is_idle(record):
             dialect = self.engine.dialect
             try:
                 dialect.do_ping(connection)
             except dialect.loaded_dbapi.Error as error:
-                raise sa.exc.InvalidatePoolError from error  # the pool then opens a new connection
+                self._watch.note_loss(connection)
+                raise sa.exc.DisconnectionError from error
 
 
 def _is_idle(pooled: Any) -> bool:

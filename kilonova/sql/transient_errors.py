@@ -12,7 +12,7 @@ import sqlite3
 from typing import Final
 
 from kilonova.core.errors import KilonovaError, TryAgain
-from kilonova.sql.error_kinds import get_driver_error, is_sqlalchemy_error, is_unreachable
+from kilonova.sql.error_kinds import get_driver_error, is_lock_conflict, is_sqlalchemy_error, is_unreachable
 
 _DISK: Final = "The disk that keeps the cloud's data is full"
 _MEMORY: Final = "There is no memory left for this request"
@@ -67,7 +67,7 @@ def _describe(error: BaseException) -> str | None:
         return _describe_sqlite(error)
     if is_unreachable(error):
         return _describe_sqlite(getattr(error, "orig", None))
-    return None
+    return "Other requests were changing the same data" if is_lock_conflict(error) else None
 
 
 def _describe_sqlite(error: BaseException | None) -> str | None:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import socket
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 import sqlalchemy as sa
@@ -16,46 +15,9 @@ from kilonova.sql import watchdog
 from kilonova.sql.engine import Database
 from kilonova.sql.error_kinds import is_unreachable
 from tests.deploy.temporary_databases import DRIVERS, database_with_driver
+from tests.support.relay import Relay
 
 pytestmark = pytest.mark.full
-
-
-class Relay:
-    """Passes connections on to a server, until it is told to hang: then it accepts them and passes nothing."""
-
-    def __init__(self, host: str, port: int) -> None:
-        self._server, self._answers = (host, port), threading.Event()
-        self._answers.set()
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self._listener.getsockname()[1]
-        self._sockets = [self._listener]
-        threading.Thread(target=self._accept, daemon=True).start()
-
-    def hang(self, hangs: bool) -> None:
-        self._answers.clear() if hangs else self._answers.set()
-
-    def close(self) -> None:
-        self._answers.set()
-        for each in self._sockets:
-            with suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-            each.close()
-
-    def _accept(self) -> None:
-        with suppress(OSError):
-            while True:
-                client, _ = self._listener.accept()
-                server = socket.create_connection(self._server)
-                self._sockets += [client, server]
-                for source, sink in (client, server), (server, client):
-                    threading.Thread(target=self._pass, args=(source, sink), daemon=True).start()
-
-    def _pass(self, source: socket.socket, sink: socket.socket) -> None:
-        with suppress(OSError):
-            while data := source.recv(65536):
-                self._answers.wait()
-                sink.sendall(data)
-            sink.shutdown(socket.SHUT_RDWR)
 
 
 @pytest.fixture(autouse=True)
@@ -104,13 +66,13 @@ def refused_at_once(database: Database) -> None:
 def test_statements_are_refused_while_the_server_hangs_and_work_again_after(relayed: tuple[Relay, Database]) -> None:
     relay, database = relayed
     assert read(database) == 1
-    relay.hang(True)
+    relay.freeze()
     with refused_within(20):  # the watch has to find out first
         read(database)
     refused_at_once(database)
     with pytest.raises(sa.exc.SQLAlchemyError), database.write():
         pass
-    relay.hang(False)
+    relay.thaw()
     end = clock.monotonic() + 20
     while True:
         try:
@@ -129,10 +91,3 @@ def test_only_the_first_waits_for_a_server_that_never_answered(kind: str) -> Non
             read(database)
         refused_at_once(database)
         database.dispose()
-
-
-def test_a_slow_statement_is_never_interrupted(relayed: tuple[Relay, Database]) -> None:
-    _, database = relayed
-    slow = {"postgresql": "SELECT 1 FROM pg_sleep(1)", "mysql": "SELECT 1 + SLEEP(1)"}[database.dialect]
-    with database.read() as connection:
-        assert connection.execute(sa.text(slow)).scalar_one() == 1

@@ -92,7 +92,7 @@ def test_compiled_statements_have_the_same_attributes() -> None:
 @pytest.mark.integration
 @pytest.mark.parametrize("kind", ["read", "write"])
 def test_pymysql_takes_timeouts_and_socket_from_its_attributes(kind: str) -> None:
-    """They are used in kilonova/sql/watchdog.py."""
+    """They are used in kilonova/sql/watchdog.py and watched_connection.py."""
     import pymysql
 
     connection = pymysql.Connection(defer_connect=True, read_timeout=5, write_timeout=5)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 
@@ -51,7 +52,19 @@ def test_work_is_repeated_only_after_a_deadlock_and_before_an_effect(
     assert len(made) == calls
 
 
-@pytest.mark.parametrize(("number", "outage"), [(1213, False), (1047, True), (1290, True)])
+@pytest.mark.parametrize(
+    ("number", "outage"), [(1213, False), (1205, False), (1047, True), (1290, True), (1180, True), (1836, True)]
+)
 def test_clients_are_told_to_try_again(number: int, outage: bool) -> None:
     answer = to_retry_error(mariadb_error(number), "a request")
     assert (answer and answer.status, is_unreachable(mariadb_error(number))) == (503, outage)
+
+
+@pytest.mark.parametrize(
+    ("state", "outage"),
+    [("40P01", False), ("55P03", False), ("25006", True), ("25P03", True), ("57P01", True), ("08P01", True)],
+)
+def test_clients_are_told_to_try_again_whatever_class_psycopg_chooses(state: str, outage: bool) -> None:
+    error = sa.exc.DBAPIError.instance("UPDATE", None, psycopg.errors.lookup(state)("text"), psycopg.Error)
+    answer = to_retry_error(error, "a request")
+    assert (answer and answer.status, is_unreachable(error)) == (503, outage)
