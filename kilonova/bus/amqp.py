@@ -29,22 +29,26 @@ from kilonova.bus.interface import BrokerUnavailable, BrokerUnreachable, Handler
 from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock
+from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context, current
 from kilonova.sql.open_transaction import in_transaction
+from kilonova.sql.transient_errors import log_failure
 
 with warnings.catch_warnings():  # it imports eventlet, which Kilonova does not use and which warns of its deprecation
     warnings.simplefilter("ignore")
     import oslo_messaging as messaging
     from oslo_messaging import opts
 
-    from kilonova.bus import library_shortcuts
+    from kilonova.bus import amqp_timeouts, library_shortcuts, node_failover
 
 LOG = logging.getLogger(__name__)
 
 Groups = list[tuple[str | None, list[cfg.Opt]]]
 
 EXCHANGE = "kilonova"
+HEARTBEAT_THRESHOLD = 8
+"""Kilonova's default of `heartbeat_timeout_threshold` in seconds, also for notifications."""
 RABBIT_DEFAULTS: Mapping[str, Any] = {
     "rabbit_quorum_queue": True,  # unlike the library's classic queues, these survive a broker restart
     "rabbit_qos_prefetch_count": 64,  # without a limit the first consumer gets all queued messages
@@ -61,7 +65,9 @@ _PROBE_TOPIC = "nobody"
 _CONNECTION_CLOSE_TIMEOUT = 5.0  # closing a connection blocks while the broker is unreachable
 _CLIENT_RETRIES = 1  # a second or two; 0 would fail for good on a connection that the broker has closed meanwhile
 _PROBE_TIMEOUT = 3.0
+_TRIAL_WAIT = 1.0  # seconds for which a client's send waits for the result of another, after a failure
 _CALL_MONITOR_TIMEOUT = 10  # heartbeat timeout of a long call, in whole seconds; at least 2
+_SHORT_CALL_MONITOR_TIMEOUT = 20  # the same for other calls, whose receiver may be changing its node
 _HEARTBEAT_TIMEOUT = 20  # seconds; an agent that waited a minute for one lost reply would count as down
 _BROKER_ERRORS = (messaging.MessagingException, AMQPError, KombuError, OSError)
 # The library registers these on oslo.config's global object only, the second not in every release.
@@ -97,6 +103,7 @@ def read_library_options(conf: cfg.ConfigOpts) -> tuple[cfg.ConfigOpts, Groups]:
     groups = [*opts.list_opts(), *_iter_global_only_options()]
     for group, rows in groups:
         options.register_opts(rows, group=group)
+    options.set_default("heartbeat_timeout_threshold", HEARTBEAT_THRESHOLD, group="oslo_messaging_rabbit")
     options([], project="kilonova", default_config_files=list(conf.config_file or ()), default_config_dirs=[])
     return options, groups
 
@@ -163,8 +170,8 @@ def _check_reachable(addresses: list[tuple[str, int]], brokers: str) -> None:
 class AmqpBus:
     """The `Bus` implementation for RabbitMQ. It connects on first use, or immediately with `connect`.
 
-    for_clients: fail a send after about two seconds without a broker, because an API client is waiting. By default a
-    send waits until a broker is reachable.
+    for_clients: fail a send after one retry, because an API client is waiting. By default a send waits until a broker
+    is reachable.
     """
 
     def __init__(self, conf: cfg.ConfigOpts, url: str | None = None, *, for_clients: bool = False) -> None:
@@ -177,6 +184,10 @@ class AmqpBus:
         self._retries = _CLIENT_RETRIES if for_clients else None
         self._addresses, self._brokers = _parse_brokers(options)
         self._transport = messaging.get_rpc_transport(options)
+        self._nodes = node_failover.install(self._transport, self._retries)
+        self._node_timeout = amqp_timeouts.get_timeout(options.oslo_messaging_rabbit.heartbeat_timeout_threshold)
+        self._node_check = PeriodicTasks([Task("broker-check", self._node_timeout / 4, self._check_node)], log_failure)
+        self._checks_node, self._failed_at, self._trial = False, self._nodes.confirmed_at, threading.Lock()
         transient_queues.disable_fanout(self._transport)
         library_shortcuts.poll_less_often()
         self._missing_options = _list_missing_durability_options(options.oslo_messaging_rabbit)
@@ -191,25 +202,31 @@ class AmqpBus:
     def connect(self) -> None:
         """Open the connections that the first call needs.
 
-        oslo.messaging retries the reply connection without limit, so the first call would otherwise block there. Raises
-        BrokerUnreachable, or ConfigError if the broker is reachable but rejects the connection.
+        Raises BrokerUnreachable, or ConfigError if the broker is reachable but rejects the connection.
         """
         _check_reachable(self._addresses, self._brokers)
         LOG.info("Connecting to the message broker at %s", self._brokers)
         # The pool keeps the connection. Its heartbeat thread uses these retries too, and blocks senders meanwhile.
         probe = self._client.prepare(topic=_PROBE_TOPIC, timeout=self._timeouts["short"], retry=self._retries)
-        with self._translate_rejections(), suppress(messaging.MessageUndeliverable):
-            self._check_queues()
-            probe.call({}, _METHOD, message="")
+        try:
+            with self._translate_rejections(), suppress(messaging.MessageUndeliverable):
+                self._check_queues()
+                probe.call({}, _METHOD, message="")
+        except (messaging.MessageDeliveryFailure, KombuError) as error:
+            raise BrokerUnreachable(brokers=self._brokers, reason=str(error).rpartition(": ")[2]) from error
 
     def ping(self) -> None:
-        """Return once the broker has confirmed a message, which it discards. Waits and raises like `cast`."""
-        options = messaging.TransportOptions(at_least_once=False)  # so that the broker does not return it
+        """Return once a message to this process has passed through the broker. Waits and raises like `cast`."""
         try:
-            client = self._client.prepare(topic=_PROBE_TOPIC, retry=self._retries, transport_options=options)
-            client.cast({}, _METHOD, message="")
+            with self._fail_fast():
+                library_shortcuts.send_to_self(self._transport, self._node_timeout, self._retries)
         except _BROKER_ERRORS as error:
             raise BrokerUnavailable from error
+
+    def list_deaf_topics(self) -> list[str]:
+        """Return the topics that this bus serves, but whose messages it does not receive at present."""
+        with self._lock:
+            return sorted({server.topic for server in self._servers.values() if not server.is_consuming})
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
         """Send an RPC call through the broker and wait for the reply.
@@ -225,18 +242,20 @@ class AmqpBus:
             raise RuntimeError(f"call {row.name} inside a write transaction")
         ctx = ctx or current()
         short, seconds = self._timeouts["short"], self._timeouts[row.timeout]
-        # The server of a long call sends heartbeats, and the caller stops waiting without them: the process that took
-        # the message may have died.
+        # The server of a slow call sends heartbeats, and the caller stops waiting without them: the process that took
+        # the message may have died, or the message may be lost.
+        monitor = min(short, _CALL_MONITOR_TIMEOUT if row.timeout == "long" else _SHORT_CALL_MONITOR_TIMEOUT)
         client = self._client.prepare(
             topic=row.topic,
             server=to or None,
             timeout=seconds,
             retry=self._retries,
-            call_monitor_timeout=min(short, _CALL_MONITOR_TIMEOUT) if seconds > short else None,
+            call_monitor_timeout=monitor if seconds > monitor else None,
+            transport_options=node_failover.ExpiringOptions(min(seconds, monitor)),
         )
         with start_rpc_span(row, ctx, "CLIENT"):
             data = codec.encode_request(row, request, ctx).decode()
-            with _translate_errors(row, to):
+            with _translate_errors(row, to), self._fail_fast():
                 reply: str = client.call({}, _METHOD, message=data)
             return cast(Rep, codec.decode_reply(row, reply.encode()))
 
@@ -249,7 +268,7 @@ class AmqpBus:
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         ctx = ctx or current()
-        with start_rpc_span(row, ctx, "PRODUCER"), _translate_errors(row, to):
+        with start_rpc_span(row, ctx, "PRODUCER"), _translate_errors(row, to), self._fail_fast():
             data = codec.encode_request(row, request, ctx).decode()
             client = self._client.prepare(topic=row.topic, server=to or None, retry=self._retries)
             client.cast({}, _METHOD, message=data)
@@ -277,6 +296,8 @@ class AmqpBus:
         except BaseException:
             self._unregister(key)
             raise
+        if len(self._addresses) > 1:
+            self._start_node_check()
         return lambda: self._stop(key, server)
 
     def close(self) -> None:
@@ -285,10 +306,40 @@ class AmqpBus:
         Undelivered messages stay in the broker for the next RPC server. The wait for handlers is limited to 30 seconds,
         and the wait for an unreachable broker to five more. A timeout is logged as a warning.
         """
+        self._node_check.stop(0)
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}
         _run_in_parallel([server.stop for server in servers], "servers", library_shortcuts.HANDLER_STOP_TIMEOUT)
         _run_in_parallel([self._transport.cleanup], "groups of connections", _CONNECTION_CLOSE_TIMEOUT)
+
+    def _start_node_check(self) -> None:
+        with self._lock:
+            is_running, self._checks_node = self._checks_node, True
+        if not is_running:
+            self._node_check.start()
+
+    def _check_node(self) -> None:
+        """Publish a message if nothing else does, because consumers cannot tell that their node is cut off."""
+        if clock.monotonic() - self._nodes.confirmed_at > 1.5 * self._node_timeout:
+            with suppress(*_BROKER_ERRORS):
+                library_shortcuts.send_to_self(self._transport, self._node_timeout, None)
+
+    @contextmanager
+    def _fail_fast(self) -> Iterator[None]:
+        """After a failed send for an API client, let one at a time wait for the broker, until it confirms one."""
+        is_failing = self._retries is not None and self._failed_at > self._nodes.confirmed_at
+        if is_failing and not self._trial.acquire(timeout=_TRIAL_WAIT):
+            if self._failed_at > self._nodes.confirmed_at:
+                raise BrokerUnavailable
+            is_failing = False
+        try:
+            yield
+        except (messaging.MessageDeliveryFailure, KombuError):
+            self._failed_at = clock.monotonic()
+            raise
+        finally:
+            if is_failing:
+                self._trial.release()
 
     @contextmanager
     def _translate_rejections(self) -> Iterator[None]:
@@ -321,10 +372,15 @@ class _RpcServer:
 
     def __init__(self, transport: Any, topic: str, handlers: Mapping[str, Handler], address: str) -> None:
         target = messaging.Target(topic=topic, server=address or _DEFAULT_SERVER_NAME)
-        self._topic, self._endpoint = topic, _Endpoint(topic, handlers)
+        self.topic, self._endpoint = topic, _Endpoint(topic, handlers)
         self._server = messaging.get_rpc_server(
             transport, target, [self._endpoint], server_cls=library_shortcuts.Server
         )
+
+    @property
+    def is_consuming(self) -> bool:
+        """Whether the server has started, and receives its messages."""
+        return bool(self._server.is_consuming)
 
     def start(self) -> None:
         """Wait for the broker, then start consuming messages."""
@@ -336,7 +392,7 @@ class _RpcServer:
             self._server.stop()
             self._server.wait()
         except _BROKER_ERRORS as error:
-            LOG.info("The broker was unreachable when the server of %s stopped: %s", self._topic, error)
+            LOG.info("The broker was unreachable when the server of %s stopped: %s", self.topic, error)
         # While the library closes its channel it still acknowledges messages, but does not dispatch them.
         listener = getattr(self._server.listener, "_poll_style_listener", None)
         for incoming in getattr(listener, "incoming", ()):

@@ -1,4 +1,4 @@
-"""Another poll interval and executor for oslo.messaging. They change neither queues nor the wire format.
+"""Another poll interval and executor for oslo.messaging, and checks of its consumers. The wire format is unchanged.
 
 They use private parts of the library, which `tests/unit/test_private_library_apis.py` checks.
 """
@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from oslo_messaging._drivers import amqpdriver
+from oslo_messaging._drivers import amqpdriver, common
 from oslo_messaging.rpc.server import RPCServer
 
+from kilonova.core import ids
 from kilonova.core.concurrency.pool import Pool
 
 HANDLER_STOP_TIMEOUT: Final = 30.0  # seconds
@@ -41,3 +42,26 @@ class Server(RPCServer):  # type: ignore[misc]
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._executor_cls = _Executor
+
+    @property
+    def is_consuming(self) -> bool:
+        """Whether the server receives the messages of its queues."""
+        return self.listener is not None and bool(self.listener._poll_style_listener.conn.is_consuming)
+
+
+def send_to_self(transport: Any, timeout: float, retry: int | None) -> None:
+    """Send an empty reply to the transport's own reply queue, and wait `timeout` seconds for it.
+
+    Raises oslo.messaging's errors.
+    """
+    driver, key = transport._driver, ids.secret_bytes(16).hex()
+    queue = driver._get_reply_q()
+    message = common.serialize_msg({"result": None, "failure": None, "ending": True, "_msg_id": key})
+    waiter = driver._waiter
+    waiter.listen(key)
+    try:
+        with driver._get_connection(common.PURPOSE_SEND, retry) as connection:
+            connection.topic_send("", queue, message, timeout=timeout, retry=retry)
+        waiter.waiters.get(key, timeout)
+    finally:
+        waiter.unlisten(key)

@@ -11,7 +11,7 @@ from typing import Any, Final
 import oslo_messaging as messaging
 from oslo_config import cfg
 
-from kilonova.bus import transient_queues
+from kilonova.bus import node_failover, transient_queues
 from kilonova.bus.amqp import check_options, read_library_options
 from kilonova.bus.notification_sender import Notification
 from kilonova.conf.load import ConfigError
@@ -96,6 +96,7 @@ class Notifier:
     def __init__(self, options: cfg.ConfigOpts, versioned_topics: tuple[str, ...]) -> None:
         self._transport = messaging.get_notification_transport(options)
         if _BROKER_DRIVERS & set(options.oslo_messaging_notifications.driver):
+            node_failover.install(self._transport)
             _choose_queue_type(options, self._transport)
         serializer = _ContextSerializer()
         self._by_format = {

@@ -34,7 +34,7 @@ def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) ->
 
 
 def build_broker_check(bus: AmqpBus) -> Check:
-    """Return the check that the broker of a bus accepts messages."""
+    """Return the check that the broker of a bus delivers messages, and that the bus's consumers receive theirs."""
     return Check("broker", partial(_probe, bus))
 
 
@@ -43,4 +43,5 @@ def _probe(bus: AmqpBus) -> str:
         bus.ping()
     except BrokerUnavailable:
         return UNREACHABLE
-    return OK
+    deaf = bus.list_deaf_topics()
+    return f"not consuming: {', '.join(deaf)}" if deaf else OK

@@ -9,11 +9,12 @@ class Relay:
     """Passes connections on to a server. Its kernel keeps acknowledging whatever the relay does not pass on.
 
     server: the address for new connections.
+    only: if set, all data but this message is dropped.
     accepted: the number of connections so far.
     """
 
     def __init__(self, host, port):
-        self.server, self.accepted = (host, port), 0
+        self.server, self.only, self.accepted = (host, port), None, 0
         self._flows, self._epoch, self._closed = threading.Event(), 0, False
         self._flows.set()
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -67,7 +68,7 @@ class Relay:
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
                 self._flows.wait()
-                if epoch == self._epoch:
+                if epoch == self._epoch and self.only in (None, data):
                     sink.sendall(data)
         self._flows.wait()
         if epoch == self._epoch:

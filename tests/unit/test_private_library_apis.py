@@ -20,11 +20,14 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql
 
 PARTS = (
+    ("kombu:Connection", "_establish_connection completes_cycle maybe_switch_next switch", "bus/node_failover.py"),
     ("oslo_config.cfg:ConfigOpts", "_validate_cli_options", "conf/load.py"),
     ("oslo_config.iniparser:BaseParser", "_split_key_value", "conf/config_files.py"),
     ("oslo_context.context", "_request_store", "core/context.py and http/middleware.py"),
     ("oslo_messaging._drivers.amqpdriver:AMQPDriverBase", "_get_connection", "bus/transient_queues.py"),
     ("oslo_messaging._drivers.impl_rabbit:Connection", "declare_fanout_consumer", "bus/transient_queues.py"),
+    ("oslo_messaging._drivers.impl_rabbit:Connection", "ensure _set_current_channel", "bus/node_failover.py"),
+    ("oslo_messaging._drivers.amqpdriver:AMQPDriverBase", "_get_reply_q", "bus/library_shortcuts.py"),
     ("oslo_policy._checks", "_check registered_checks get_extensions TrueCheck FalseCheck", "http/policy.py"),
     ("oslo_policy._checks", "AndCheck OrCheck NotCheck RuleCheck RoleCheck GenericCheck", "http/policy.py"),
     ("oslo_policy._parser", "parse_rule", "http/policy_files.py"),
