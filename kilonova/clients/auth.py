@@ -49,6 +49,7 @@ class ServiceTokens:
         self._headers: Mapping[str, str] | None = None
         self._until = 0.0
         self._fetched_at = 0.0
+        self._failure: RemoteUnavailable | None = None  # of the latest attempt that failed
 
     def headers(self) -> Mapping[str, str]:
         """Return the `X-Auth-Token` header with a valid token.
@@ -58,9 +59,10 @@ class ServiceTokens:
         headers = self._headers
         if headers is not None and clock.monotonic() < self._until:
             return headers
+        known_failure = self._failure
         with self._lock:
             if self._headers is None or clock.monotonic() >= self._until:
-                self._fetch()
+                self._fetch(known_failure)
             assert self._headers is not None
             return self._headers
 
@@ -69,10 +71,11 @@ class ServiceTokens:
 
         Always returns True, which tells the caller to retry the request.
         """
+        known_failure = self._failure
         with self._lock:
             if self._headers is None or stale.get("X-Auth-Token") == self._headers["X-Auth-Token"]:
                 self._plugin.invalidate()
-                self._fetch()
+                self._fetch(known_failure)
         return True
 
     def endpoint(self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None) -> str:
@@ -112,8 +115,15 @@ class ServiceTokens:
         access = self._get_access()
         return access.username, access.project_name, access.role_names
 
-    def _fetch(self) -> None:
-        access = self._get_access()
+    def _fetch(self, known_failure: RemoteUnavailable | None) -> None:
+        """Fetch a token. Threads that have waited for a failed attempt share its error, and not one timeout each."""
+        if (failure := self._failure) is not None and failure is not known_failure:
+            raise RemoteUnavailable(**failure.details) from failure.__cause__
+        try:
+            access = self._get_access()
+        except RemoteUnavailable as error:
+            self._failure = error
+            raise
         lifetime = (access.expires.replace(tzinfo=None) - clock.utcnow()).total_seconds()
         self._fetched_at = clock.monotonic()
         self._until = self._fetched_at + max(lifetime - RENEW_BEFORE, lifetime / 2)

@@ -8,9 +8,11 @@ from typing import Final
 
 from kilonova.bus.consoles import ConsoleAddress
 from kilonova.consoleproxy.vnc_security import VncSecurity, authenticate
+from kilonova.core import tcp
 from kilonova.core.errors import Unavailable
 
 _CONNECT_SECONDS: Final = 10.0
+_PEER_TIMEOUT: Final = 60  # seconds without an acknowledgement from the guest's host
 
 
 class ConsoleUnreachable(Unavailable):
@@ -31,6 +33,7 @@ async def connect(address: ConsoleAddress, security: VncSecurity | None = None) 
                 reader, writer = await asyncio.open_unix_connection(address.host)
             else:
                 reader, writer = await asyncio.open_connection(address.host, address.port)
+                tcp.enable_keepalive(writer.get_extra_info("socket"), _PEER_TIMEOUT)
             if address.path is not None:
                 await _send_http_connect(address.path, reader, writer)
             if security is not None:

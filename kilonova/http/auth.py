@@ -28,6 +28,8 @@ from kilonova.http.database_unavailable import RETRY_AFTER
 
 LOG = logging.getLogger(__name__)
 
+VALIDATION_TIMEOUT = 10.0
+"""Seconds to wait for the identity service, unless `http_connect_timeout` is set. The library waits for ever."""
 CACHE_SECONDS = 60.0
 CACHE_SIZE = 10_000
 CACHE_KEY = "kilonova.tokens"  # key in the environment, and the value of keystonemiddleware's option `cache`
@@ -282,6 +284,7 @@ def _create_protocol(conf: Any, transport: Transport | None, overrides: dict[str
             from kilonova.clients.requests_adapter import create_session, disable_rate_limit
 
             session = super()._create_session(**options)
+            session.timeout = session.timeout or VALIDATION_TIMEOUT
             if transport is not None:
                 session.session = create_session(transport)
             return disable_rate_limit(session)

@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import io
 import logging
+import queue
 import re
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
+from contextlib import suppress
+from functools import cache, lru_cache
 from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from kilonova.clients.rest import Body, Transport, TransportError
+from kilonova.core import tcp
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.environ import ErrorLogStream
@@ -31,6 +34,7 @@ StreamedResponse = tuple[int, dict[str, str], Iterator[bytes]]
 _MAX_SPOOL_MEMORY = 1 << 20  # bytes of an upload kept in memory, as an HTTP server would
 _NO_INPUT = b""
 _MAX_ORIGINS = 16  # for which a transport keeps connections
+_PEER_TIMEOUT = 20  # seconds without an acknowledgement; a download should survive a shorter gap
 _ORIGIN = re.compile(r"(?:\w+://)?[^/?#]*")
 
 
@@ -161,6 +165,30 @@ def _build_input(body: Body) -> tuple[int | None, Any]:
     return length, spool
 
 
+@cache
+def _get_retry_class() -> Any:
+    import urllib3
+
+    class Retry(urllib3.Retry):
+        """Closes a pool's idle connections when one of them fails, because they lead to the same peer."""
+
+        def increment(self, *arguments: Any, **options: Any) -> Any:
+            if options.get("error") is not None:
+                _close_idle(options["_pool"].pool)
+            return super().increment(*arguments, **options)
+
+    return Retry
+
+
+def _close_idle(idle: queue.LifoQueue[Any] | None) -> None:
+    """Close the connections in a pool's queue. They connect again at their next use."""
+    if idle is not None:
+        with idle.mutex:
+            for connection in filter(None, idle.queue):
+                with suppress(OSError):
+                    connection.close()
+
+
 class SocketTransport:
     """A transport that sends HTTP over pooled urllib3 connections. It does not follow redirects.
 
@@ -191,7 +219,11 @@ class SocketTransport:
             num_pools=_MAX_ORIGINS,
             maxsize=pool_size,
             timeout=urllib3.Timeout(connect=connect_timeout or min(timeout, 10.0), read=timeout),
-            retries=urllib3.Retry(
+            socket_options=[
+                *urllib3.connection.HTTPConnection.default_socket_options,
+                *tcp.list_keepalive_options(_PEER_TIMEOUT),
+            ],
+            retries=_get_retry_class()(
                 total=None,
                 connect=connect_retries,
                 read=1,
@@ -247,6 +279,7 @@ class SocketTransport:
         except self._failures as error:
             raise TransportError(str(error)) from error
         finally:
+            response.close()  # if the body was not read to its end, the connection cannot carry another request
             response.release_conn()
 
 

@@ -42,8 +42,8 @@ class Connection:
         self.stall_seconds = patience / 4
         self._lock = threading.Lock()
         self._connection: Any = None
-        self._opener: threading.Thread | None = None
-        self._deadline = 0.0
+        self._openers: list[threading.Thread] = []  # the attempts to connect that have not ended, oldest first
+        self._deadline = self._retry_at = 0.0
         self.failure = ""  # why the last attempt to connect has failed
         self._users: dict[Connection, int] = {}  # the number of leases of each further connection
         self._thread = threading.local()  # attribute `leased`
@@ -87,12 +87,17 @@ class Connection:
         with self._lock:
             if self._connection is not None and self._connection.isAlive():
                 return self._connection
-            if self._opener is None or not self._opener.is_alive():
+            is_opening = bool(self._openers) and self._openers[-1].is_alive()
+            # libvirt's keepalive begins only after the handshake, and a thread cannot be ended. So attempts that hang
+            # are replaced at growing intervals.
+            if not is_opening or clock.monotonic() >= self._retry_at:
                 with _starting:
                     _start_event_loop()
                 self._connection, self._deadline = None, clock.monotonic() + self.patience / 2
-                self._opener = threads.start("libvirt-connect", self._connect)
-            opener = self._opener
+                hung = [thread for thread in self._openers if thread.is_alive()]
+                self._retry_at = clock.monotonic() + self.patience * 2 ** len(hung)
+                self._openers = [*hung, threads.start("libvirt-connect", self._connect)]
+            opener = self._openers[-1]
         opener.join(max(0.0, self._deadline - clock.monotonic()))
         if (opened := self._connection) is None:
             raise HypervisorUnreachable

@@ -14,13 +14,14 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from kilonova.bus.guest import Vif
+from kilonova.core.concurrency.bounded_call import BoundedCall
 from kilonova.disk_images import files
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import bindings
@@ -31,6 +32,7 @@ LOG = logging.getLogger(__name__)
 _PORT_PREFIXES: Final = ("qvo", "vhu", "ibp", "pb", "vfr")  # those of os-vif's ports in Open vSwitch
 _NIL: Final = "00000000-0000-0000-0000-000000000000"
 _loading = threading.Lock()
+_plugins: dict[OsVifSettings, Any] = {}
 
 
 class PluggedPort(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -187,15 +189,27 @@ def _use_plugin(host: Hypervisor, per_port_bridge: bool) -> Iterator[Any]:
     """Yield os-vif's Open vSwitch plug-in, and convert its errors to OSError."""
     assert host.os_vif is not None
     try:
-        with _loading:
-            plugin = _load(replace(host.os_vif, per_port_bridge=per_port_bridge))
-        yield plugin
+        settings = replace(host.os_vif, per_port_bridge=per_port_bridge)
+        yield _plugins[settings] if settings in _plugins else _get_loader(settings)()
     except Exception as error:
         LOG.exception("os-vif failed on %s", host.name)
         raise OSError(f"os-vif failed: {error}") from error
 
 
 @cache
+def _get_loader(settings: OsVifSettings) -> BoundedCall[Any]:
+    """Return a call that loads the plug-in. Its first request to Open vSwitch's database has no timeout."""
+
+    def load() -> Any:
+        with _loading:
+            if settings not in _plugins:
+                _plugins[settings] = _load(settings)
+            return _plugins[settings]
+
+    overdue = partial(TimeoutError, f"{settings.ovsdb_connection} does not respond")
+    return BoundedCall("os-vif", load, settings.ovs_vsctl_timeout or threading.TIMEOUT_MAX / 2, overdue)
+
+
 def _load(settings: OsVifSettings) -> Any:
     import os_vif.objects
     from vif_plug_ovs import ovs, privsep
