@@ -1,7 +1,8 @@
 """Creates a release: sets the version, dates the changelog, records test data, commits, tags and builds dist/.
 
-It publishes nothing. The work is done in a temporary clone, so the repository changes only after the build has
-succeeded. See docs/contributing/howto/release.md.
+It refuses a version that does not work with the agents of the last two releases, and publishes nothing.
+The work is done in a temporary clone, so the repository changes only after the build has succeeded.
+See docs/contributing/howto/release.md.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ def release(root: Path, version: str) -> list[Path]:
         clone = Path(folder)
         run(root, "git", "clone", "--quiet", "--shared", root, clone)
         _write_version(clone, version)
-        for recorder in ("tests.upgrade.keep", "tools.interfaces"):
-            run(clone, sys.executable, "-m", recorder)
+        for module in ("tools.interfaces.agents", "tests.upgrade.keep", "tools.interfaces"):
+            run(clone, sys.executable, "-m", module)
         for option in ("user.name", "user.email"):  # a clone does not inherit them
             run(clone, "git", "config", option, run(root, "git", "config", option))
         run(clone, "git", "add", "--all")

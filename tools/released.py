@@ -8,15 +8,27 @@ import tarfile
 from pathlib import Path
 from typing import Final
 
+from kilonova.core.releases import OLDEST_AGENT_RELEASE, is_older
 from tools.distribution import ROOT, Failure
 
 RELEASES: Final = ROOT / "tests/upgrade/releases"
 """A folder for each release, named by its version. Those up to 0.2.0 have no tag, and are named by their commits."""
+_UNTAGGED: Final = {"66f92a6": "0.1.0", "cd224b9": "0.1.0", "9cb1806": "0.2.0"}
 
 
 def release_names() -> list[str]:
     """Return the names of all recorded releases."""
     return sorted(folder.name for folder in RELEASES.iterdir() if folder.is_dir())
+
+
+def get_version(release: str) -> str:
+    """Return the version of a recorded release."""
+    return _UNTAGGED.get(release, release)
+
+
+def supported_release_names() -> list[str]:
+    """Return the names of the releases whose agents this version supports."""
+    return [name for name in release_names() if not is_older(get_version(name), OLDEST_AGENT_RELEASE)]
 
 
 def export(release: str, directory: Path) -> Path:
@@ -25,7 +37,8 @@ def export(release: str, directory: Path) -> Path:
     Raises Failure if the repository does not have the release's commit.
     """
     revision = f"v{release}" if "." in release else release
-    command = ["git", "archive", revision, "--", ".", ":!tests", ":!docs/images"]
+    trusted = f"safe.directory={ROOT}"  # tests with guests run as another user than the repository's owner
+    command = ["git", "-c", trusted, "archive", revision, "--", ".", ":!tests", ":!docs/images"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True)
     if done.returncode:
         raise Failure(

@@ -18,6 +18,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.ha.transitions import NEEDS_OPERATOR
 from kilonova.core import clock, host_faults, liveness
+from kilonova.core.releases import OLDEST_AGENT_RELEASE
 from kilonova.db.queries import cloud_overview, cloud_status, host_recoveries, services
 from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
@@ -140,7 +141,8 @@ def read(api: ApiContext, describe_wait: DescribeWait) -> Doc:
         unreachable = {"name": label, "reachable": False, "conductors": None, "waiting_workflows": None}
         for section, entries in (found or {"cells": [unreachable]}).items():
             sections[section] += entries
-    return {"api": {"release": __version__, "service_version": liveness.SERVICE_VERSION}, **sections}
+    own = {"release": __version__, "service_version": liveness.SERVICE_VERSION}
+    return {"api": own | {"oldest_agent_release": OLDEST_AGENT_RELEASE}, **sections}
 
 
 def get_database_label(cells: Cells, name: str) -> str:

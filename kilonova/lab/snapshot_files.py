@@ -25,7 +25,7 @@ import msgspec
 
 from kilonova import __version__
 from kilonova.conf.all_in_one import HOSTS_DIR, VOLUMES_DIR
-from kilonova.core import clock, ids
+from kilonova.core import clock, ids, releases
 from kilonova.core.errors import Conflict, Invalid, NotFound, Unavailable
 from kilonova.sql import file_integrity
 from kilonova.sql.sqlite_backup import copy_together
@@ -251,7 +251,7 @@ class StateFiles:
 
     def _copy_snapshot(self, snapshot: CloudSnapshot, draft: Path) -> None:
         name, folder = snapshot.name, self._get_snapshot_dir(snapshot.name)
-        if _parse_version(snapshot.program) > _parse_version(__version__):
+        if releases.is_older(__version__, snapshot.program):
             raise SnapshotUnusable(name=name, reason=f"it is from the newer Kilonova {snapshot.program}")
         present = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*")}
         for file, size in snapshot.files.items():
@@ -335,7 +335,3 @@ def _is_intact(path: Path) -> bool:
     except file_integrity.DatabaseFileDamaged:
         return False
     return True
-
-
-def _parse_version(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", version)[:3]]

@@ -13,7 +13,9 @@ from kilonova.clients import placement, volumes
 from kilonova.clients.rest import RestClient
 from kilonova.conf import database_urls
 from kilonova.conf.review import review
-from kilonova.db.queries import hosts
+from kilonova.core import releases
+from kilonova.core.humanize import format_list
+from kilonova.db.queries import cloud_status, hosts
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report, format_error
 from kilonova.sql import connectivity, migrate
@@ -29,6 +31,7 @@ def run_checks(conf: Any) -> list[Finding]:
     checks: dict[str, Callable[[Any], str]] = {
         "Cells v2": _check_cells,
         "Database schemas": _check_schemas,
+        "Agent releases": _check_agents,
         "Placement API": _check_placement,
         "Cinder API": _check_cinder,
         "Configuration": _check_configuration,
@@ -89,6 +92,20 @@ def _check_schemas(conf: Any) -> str:
                 older.append(cell.name or cell.uuid)
     if older:
         raise CheckWarning(f"Run `nova-manage api_db sync` and `db sync` to upgrade: {', '.join(older)}.")
+    return ""
+
+
+def _check_agents(conf: Any) -> str:
+    """Fail for agents that this release does not support. It reads only columns that every earlier schema has."""
+    oldest = releases.OLDEST_AGENT_RELEASE
+    found: dict[str, str | None] = {}
+    with ExitStack() as closing:
+        for cell in registry.list_cells(_open_api(conf, closing)):
+            database = _open_cell(conf, closing, cell)
+            with connectivity.translate_errors(database), database.read() as connection:
+                found |= cloud_status.get_releases(connection)
+    if old := sorted(host for host, release in found.items() if releases.is_older(release, oldest)):
+        raise CheckFailed(f"Upgrade the agents of these hosts first, to {oldest} or later: {format_list(old)}.")
     return ""
 
 

@@ -163,7 +163,7 @@ def test_a_cloud_is_installed_and_run_with_novas_commands(kind, own_broker, tmp_
             ),
             60,
         )
-        assert installer.run("nova-status upgrade check").count("Result: Success") == 5
+        assert installer.run("nova-status upgrade check").count("Result: Success") == 6
         check_hangup(installer)
         users.settle_in(HOSTS)
         volume = users.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"]

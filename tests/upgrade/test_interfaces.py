@@ -70,6 +70,7 @@ def test_a_record_is_what_the_code_of_its_release_gives(release, tmp_path):
     assert {kind: find_breaks(entries, made[kind]) for kind, entries in record(release).items()} == {
         kind: [] for kind in made
     }
+    assert record(release).get("messages") == made.get("messages")
 
 
 @pytest.mark.integration

@@ -50,6 +50,7 @@ def describe_tree(tree: Path) -> str:
         + ",\n".join(f"{json.dumps(name)}: {json.dumps(facts)}" for name, facts in sorted(entries.items()))
         + "\n}"
         for kind, entries in json.loads(done.stdout).items()
+        if entries
     )
     return "{\n" + ",\n".join(kinds) + "\n}\n"
 

@@ -1,4 +1,4 @@
-"""Describes the public interfaces of the importable `kilonova`: Python names, commands, options, routes, workflows.
+"""Describes the public interfaces of the importable `kilonova`: Python names, commands, options, routes and more.
 
 As a script it reads the areas of the public API as JSON from standard input, and prints the description. It also runs
 against earlier releases, so it imports from the repository only inside functions, and only names that all releases
@@ -22,6 +22,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 from unittest.mock import Mock
+
+import msgspec.inspect
 
 Facts = dict[str, Any]
 Entries = Iterator[tuple[str, Facts]]
@@ -201,6 +203,40 @@ def workflows() -> Entries:
         yield from ((name, facts) for name in (workflow.name, *getattr(workflow, "former_names", ())))
 
 
+def messages() -> Entries:
+    """Yield each RPC method with its receiver, and the wire format of its request and reply."""
+    if importlib.import_module("kilonova").__version__ == "0.1.0":  # no later release supports its agents
+        return
+    for name, row in importlib.import_module("kilonova.bus.calls").CALLS.items():
+        request, reply = (wire_format(msgspec.inspect.type_info(kind)) for kind in (row.request, row.reply))
+        yield name, {"topic": row.topic, "kind": row.kind, "request": request, "reply": reply}
+
+
+def wire_format(kind: msgspec.inspect.Type) -> Any:
+    """Describe a type of a message: a scalar by its name, and any other type by a dictionary.
+
+    A struct has `fields`, each with its format and, if it is optional, its default. Its own name is not transmitted.
+    """
+    if hasattr(kind, "fields"):
+        fields = {field.encode_name: [wire_format(field.type), *_list_default(field)] for field in kind.fields}
+        return {"struct": getattr(kind, "cls", type).__name__, "fields": fields}
+    if isinstance(kind, msgspec.inspect.LiteralType):
+        return {"values": list(kind.values)}
+    if isinstance(kind, msgspec.inspect.EnumType):
+        return {"values": [member.value for member in kind.cls]}
+    parts = [*getattr(kind, "types", ()), *getattr(kind, "item_types", ())]
+    parts += [getattr(kind, name) for name in ("key_type", "value_type", "item_type") if hasattr(kind, name)]
+    name = "List" if hasattr(kind, "item_type") else type(kind).__name__.removesuffix("Type")
+    return {"of": name, "parts": list(map(wire_format, parts))} if parts else name
+
+
+def _list_default(field: msgspec.inspect.Field) -> list[Any]:
+    if field.required:
+        return []
+    default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+    return [json.loads(msgspec.json.encode(default, order="deterministic"))]
+
+
 def describe(areas: Sequence[Any]) -> dict[str, dict[str, Facts]]:
     """Return all interfaces by kind. Areas whose entry-point groups the code does not load are left out."""
     source = "".join(path.read_text(encoding="utf-8") for path in (_root() / "kilonova").rglob("*.py"))
@@ -216,6 +252,7 @@ def describe_others(areas: Sequence[Any]) -> dict[str, dict[str, Facts]]:
         "options": dict(options()),
         "routes": dict(routes()),
         "workflows": dict(workflows()),
+        "messages": dict(messages()),
     }
 
 

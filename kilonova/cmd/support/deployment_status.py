@@ -10,6 +10,7 @@ from typing import Any, Final
 from kilonova.cmd.support import table_output
 from kilonova.core.escaping import to_printable
 from kilonova.core.humanize import format_count, format_list
+from kilonova.core.releases import is_older
 
 Doc = dict[str, Any]
 
@@ -54,6 +55,10 @@ def _find_service_problems(status: Doc) -> Iterator[str]:
 def _find_agent_problems(status: Doc) -> Iterator[str]:
     if number := sum(row["hosts"] for row in status["agents"] if row["state"] == "presumed up"):
         yield f"The broker delivers no heartbeats of {format_count(number, 'host')}, presumed up for now."
+    oldest = status["api"].get("oldest_agent_release", "0")
+    running = [row for row in status["agents"] if row["state"] not in _DOWN]
+    if number := sum(row["hosts"] for row in running if is_older(row["release"], oldest)):
+        yield f"The agents of {format_count(number, 'host')} are too old: upgrade them to release {oldest} or later."
 
 
 def _find_host_problems(status: Doc) -> Iterator[str]:

@@ -10,6 +10,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
+from kilonova.bus import agent_features
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.guest_features import (
@@ -269,7 +270,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
     """Raise an error unless the server action `row` is allowed on the server now.
 
     Raises, in the Compute API's order of precedence: FeatureUnsupported, ServerLocked, ServerHasNoHost, HostDown,
-    WrongState, NeverActive.
+    WrongState, NeverActive, AgentTooOld.
     """
     for feature in row.refuses:
         if feature.used_by(api, server):
@@ -278,7 +279,9 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
         raise ServerLocked(server=server.uuid)
     if row.host and not server.host:
         raise ServerHasNoHost(server=server.uuid, vm_state=server.vm_state)
-    if row.host_up and server.host and not _is_up(api, server.host):
+    needs_agent = row.host_up or agent_features.is_limited(row.name)
+    agent = hosts.get_agent_uncached(api, server.host) if needs_agent and server.host else None
+    if row.host_up and server.host and not (agent is not None and agent.up):
         raise HostDown(server=server.uuid)
     if row.vm_states != ANY and server.vm_state not in row.vm_states:
         raise WrongState(action=row.action, server=server.uuid, what="vm_state", value=server.vm_state)
@@ -288,6 +291,8 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
         raise WrongState(action=row.action, server=server.uuid, what="task_state", value=server.task_state)
     if row.launched and server.launched_at is None:
         raise NeverActive(action=row.action, server=server.uuid)
+    if agent is not None:
+        agent_features.check_action(agent.release, row.name)
 
 
 def find_rejection(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
@@ -297,11 +302,6 @@ def find_rejection(api: ApiContext, row: Action, server: Server, ctx: Context) -
     except (Conflict, Invalid) as error:
         return error
     return None
-
-
-def _is_up(api: ApiContext, host: str) -> bool:
-    agent = hosts.get_agent_uncached(api, host)
-    return agent is not None and agent.up
 
 
 def claim(connection: Connection, row: Action, server: Server) -> bool:

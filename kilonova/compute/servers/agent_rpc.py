@@ -6,6 +6,7 @@ from typing import TypeVar
 
 import msgspec
 
+from kilonova.bus import agent_features
 from kilonova.bus.rpc_method import Call
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
@@ -27,13 +28,14 @@ class HostUnreachable(Conflict):
 def call_agent(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], request: Req) -> Rep:
     """Call the agent of a server's host and return its response.
 
-    Raises HostUnreachable, TooManyWaiting, the errors of `Bus.call`, and driver errors.
+    Raises HostUnreachable, AgentTooOld, TooManyWaiting, the errors of `Bus.call`, and driver errors.
     """
     agent = api.agent_of(server.host or "")
     if agent is not None and not agent.up:  # the cache may not know yet that the host is back
         agent = hosts.get_agent_uncached(api, server.host or "")
     if agent is None or not agent.up:
         raise HostUnreachable(server=server.uuid)
+    agent_features.check_request(agent.release, call, request)
     with host_waits.waiting_for(server.host):
         return api.bus.call(call, request, to=agent.agent, ctx=ctx)
 

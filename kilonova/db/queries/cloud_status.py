@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.core import json
+from kilonova.core import json, releases
 from kilonova.db.cell_schema import agents, compute_nodes, move_batches, services
 from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
 from kilonova.db.queries.workflows.journal_statements import HELD, LIVE, JournalTables
@@ -75,8 +75,8 @@ def count_services(connection: Connection) -> list[ServiceCount]:
 
 
 def get_releases(connection: Connection) -> dict[str, str | None]:
-    """Return the release of Kilonova that each host has reported; None if its agent is too old to report it."""
-    return {host: json.loads(stats).get("kilonova_release") for host, stats in connection.execute(_STATS)}
+    """Return the release of Kilonova of each host's agent; None if no agent has reported the host."""
+    return {host: releases.get_agent_release(json.loads(stats)) for host, stats in connection.execute(_STATS)}
 
 
 def get_service_releases(connection: Connection) -> dict[int, str]:

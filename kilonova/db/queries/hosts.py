@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.core import clock, ids, liveness
+from kilonova.core import clock, ids, json, liveness, releases
 from kilonova.core.errors import Conflict
 from kilonova.db.api_schema import host_mappings
 from kilonova.db.cell_schema import agents, compute_nodes, services
@@ -351,8 +351,9 @@ def _build_service_row(host: str, agent: str, version: int, enable: bool) -> dic
 # -- which agent serves a host
 
 _AGENT_OF = (
-    sa.select(agents.c.id, agents.c.epoch, AGENT_UP_AT.label("up_at"), services.c.forced_down)
+    sa.select(agents.c.id, agents.c.epoch, AGENT_UP_AT.label("up_at"), services.c.forced_down, compute_nodes.c.stats)
     .select_from(services.join(agents, agents.c.id == services.c.agent))
+    .outerjoin(compute_nodes, compute_nodes.c.host == services.c.host)
     .where(services.c.host == sa.bindparam("host"), services.c.binary == COMPUTE, services.c.deleted.is_(False))
 )
 
@@ -362,6 +363,7 @@ class HostAgent(NamedTuple):
 
     alive: its last heartbeat is recent, or it is presumed up during a broker outage.
     up: it is alive, and the host is not forced down.
+    release: its release of Kilonova; None until it has reported the host.
     """
 
     agent: str
@@ -369,6 +371,7 @@ class HostAgent(NamedTuple):
     up: bool
     alive: bool
     forced_down: bool = False
+    release: str | None = None
 
 
 def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent | None:
@@ -377,7 +380,8 @@ def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent
     if row is None:
         return None
     alive = liveness.is_up(row.up_at, clock.utcnow(), down_time)
-    return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive, bool(row.forced_down))
+    release = releases.get_agent_release(json.loads(row.stats or "{}"))
+    return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive, bool(row.forced_down), release)
 
 
 _HAS_AGENT = sa.select(agents.c.id).where(agents.c.id == sa.bindparam("of_agent"))

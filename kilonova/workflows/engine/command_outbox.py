@@ -18,6 +18,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any
 
+from kilonova.bus import agent_features
 from kilonova.bus.interface import Bus
 from kilonova.bus.rpc_method import Call
 from kilonova.core.concurrency.pool import Executor
@@ -83,11 +84,12 @@ class CommandOutbox:
         Returns False if the host never had an agent. A pending command with the same id but a different request is
         replaced; that happens after the workflow has changed owners.
 
-        row: the RPC method.
+        row: the RPC method. Raises AgentTooOld.
         """
         address = self._find_agent(host)
         if address is None:
             return False
+        agent_features.check_request(address.release, row, request)
         with self._lock:
             existing = self._commands.get(id_)
             if existing is not None and existing.request == request:

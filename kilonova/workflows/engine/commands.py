@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from kilonova.bus.agent_features import AgentTooOld
 from kilonova.bus.calls import COMMANDS, WORKFLOW_OVERRIDDEN, CommandReport
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
@@ -22,6 +23,8 @@ from kilonova.workflows.engine.step import (
 
 RequestBuilder = Callable[[Any, AnyRun, CommandId], Any]
 _REGISTRATION_S = 60.0
+_NEW_RELEASE_S = 30.0
+"""How long a step waits for an agent that may just have been upgraded, and whose report is not in the cache yet."""
 
 
 def command(
@@ -42,9 +45,9 @@ def command(
 
     done(api, run, result): converts the agent's result to the step's outcome.
 
-    The step raises CommandFailed with the agent's error code, which is GUEST_UNHARMED if the guest is unchanged. Two
-    other codes are retriable: "command_timeout" if no result arrives within `seconds` of the step's start, and
-    "no_agent" if no agent registers the host within a minute.
+    The step raises CommandFailed with the agent's error code, which is GUEST_UNHARMED if the guest is unchanged. Three
+    other codes are retriable: "command_timeout" if no result arrives within `seconds` of the step's start, "no_agent"
+    if no agent registers the host within a minute, and "agent_too_old" if its agent lacks a part of the request.
     """
     if row.name not in COMMANDS:
         raise ValueError(f"{row.name} is no command to an agent")
@@ -70,6 +73,10 @@ def command(
         except CommandFailed as error:
             if error.error_code != "no_agent" or run.elapsed >= _REGISTRATION_S:
                 raise
+            return Parked((), 2.0)
+        except AgentTooOld as error:
+            if run.elapsed >= _NEW_RELEASE_S:
+                raise CommandFailed(error.code, error.text, retriable=True) from error
             return Parked((), 2.0)
         return Parked(((COMMAND, ticket.id),), remaining)
 

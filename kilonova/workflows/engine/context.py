@@ -15,12 +15,13 @@ from kilonova.workflows.engine.step import Failure, Run, Step, Workflow
 class AgentAddress(NamedTuple):
     """The compute agent that serves a host: its bus address, its epoch, and whether it sends heartbeats.
 
-    The epoch changes each time the agent's process restarts.
+    The epoch changes each time the agent's process restarts. release: see `db.queries.hosts.HostAgent`.
     """
 
     agent: str
     epoch: int
     up: bool
+    release: str | None = None
 
 
 class EngineContext(Protocol):

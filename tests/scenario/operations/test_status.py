@@ -11,6 +11,7 @@ from kilonova.cmd.cloud import status as status_command
 from kilonova.cmd.main import main
 from kilonova.cmd.support import deployment_status, state_dir
 from kilonova.core import ids
+from kilonova.core.releases import OLDEST_AGENT_RELEASE
 from kilonova.db.cell_schema import compute_nodes, services
 from tests.scenario import lab_helpers
 from tests.scenario.scheduler_commands import SERVICE, command
@@ -127,6 +128,21 @@ def test_a_finding_is_listed_and_not_repaired(here, command):
     assert len(status["problems"]) == 1
     assert read_status(command, "--findings-timeout", "0")["findings"] is None
     here.admin.ok("DELETE", f"/allocations/{consumer}", service=PLACEMENT, status=204)
+
+
+@pytest.mark.parametrize(
+    ("stats", "problems"),
+    [
+        ({"kilonova_release": OLDEST_AGENT_RELEASE}, []),
+        (
+            {"num_instances": 0},
+            [f"The agents of 1 host are too old: upgrade them to release {OLDEST_AGENT_RELEASE} or later."],
+        ),
+    ],
+)
+def test_an_unsupported_agent_is_a_problem(here, command, stats, problems):
+    with changed_column(here, compute_nodes, compute_nodes.c.host == "sim-0002", "stats", json.dumps(stats)):
+        assert read_status(command)["problems"] == problems
 
 
 def test_mixed_versions_are_pointed_out(here, command):

@@ -1,5 +1,6 @@
 """Nova's programs without a running cloud: the command lines of installers, their output and their exit codes."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -17,6 +18,7 @@ from kilonova.cmd.operate.db_archive import parse_datetime
 from kilonova.cmd.support import config_options, service_process
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.url_templates import expand_database_url, expand_transport_url
+from kilonova.core.releases import OLDEST_AGENT_RELEASE
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import build_requests, hosts, servers
 from kilonova.sql.engine import Database
@@ -307,6 +309,22 @@ def test_properties_and_machine_types_change_only_as_nova_allows(installed):
     properties = build_requests.get_specs(api, [stopped])[stopped].image.properties
     api.dispose()
     assert properties == {"hw_machine_type": "pc-q35-10.0", "hw_disk_bus": "sata"}
+
+
+@pytest.mark.parametrize(
+    ("stats", "result"),
+    [({"num_instances": 0}, "Failure"), ({"kilonova_release": OLDEST_AGENT_RELEASE}, "Success"), ({}, "Success")],
+)
+def test_nova_status_fails_for_an_unsupported_agent(nova, stats, result):
+    nova.run("api_db sync")
+    nova.run("db sync")
+    nova.run("cell_v2 simple_cell_setup", 1)
+    database = Database(nova.url("nova"))
+    hosts.register(database, "agent", 1, 1, [node | {"stats": json.dumps(stats)} for node in sample_rows.nodes("a")])
+    database.dispose()
+    text = nova.run("upgrade check", 2, status.run)
+    assert re.findall(r"Check: Agent releases +\|\n\| Result: (\w+)", text) == [result]
+    assert ("Upgrade the agents" in text) == (result == "Failure")
 
 
 def test_nova_status_fails_for_what_is_missing(nova):

@@ -65,7 +65,7 @@ def test_a_release_is_tagged_and_its_wheel_has_every_tracked_file_of_the_package
         ("1.8.0", CHANGELOG, "older than the current version, 1.9.0"),
         ("1.9.0", CHANGELOG, "released already"),
         ("2.0.0", CHANGELOG.replace("- New.\n\n", ""), "lists no changes"),
-        ("2.0.0", CHANGELOG, "tests.upgrade.keep` failed"),
+        ("2.0.0", CHANGELOG, "tools.interfaces.agents` failed"),
     ],
     ids=["missing", "malformed", "older", "repeated", "empty", "a step fails"],
 )

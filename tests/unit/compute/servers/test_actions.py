@@ -6,12 +6,14 @@ from typing import Any
 
 import pytest
 
+from kilonova.compute import hosts
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.actions import ACTIONS, ROWS, HostDown, ServerLocked, WrongState
 from kilonova.compute.servers.guest_features import FeatureUnsupported
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.server import Server
+from kilonova.db.queries.hosts import HostAgent
 from tests.unit.db.sample_rows import server
 
 API: Any = None  # nothing of it is used but by the check of a host
@@ -69,7 +71,7 @@ def test_a_volume_is_detached_only_while_the_host_is_up_or_when_there_is_none(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     row = ROWS["detach-volume"]
-    monkeypatch.setattr(actions, "_is_up", lambda _api, host: host != "down")
+    monkeypatch.setattr(hosts, "get_agent_uncached", lambda _api, host: HostAgent("a", 1, host != "down", True))
     with pytest.raises(HostDown, match="down"):
         actions.check(API, row, running(host="down"), MEMBER)
     actions.check(API, row, running(), MEMBER)
