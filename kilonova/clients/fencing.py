@@ -1,4 +1,8 @@
-"""Checks whether a silent host responds on the network, and switches it off with fence agents or commands."""
+"""Checks whether a silent host responds on the network, and switches it off with fence agents or commands.
+
+No error quotes a device's options, arguments or output. Any of them may be secret, and a program can print a secret in
+a form that no mask finds.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +26,30 @@ from kilonova.conf.fencing_file import HOST_PLACEHOLDER
 from kilonova.conf.settings import option
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import Unavailable
-from kilonova.core.escaping import to_printable
 from kilonova.core.text_files import FileInvalid
 
 _STATUS_OFF: Final = 2  # the exit code of a fence agent's action `status`
 _NO_RESPONSE: Final = (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH)
-_MAX_OUTPUT: Final = 300
-_SECRET_OPTION: Final = re.compile(r"pass|secret|token|key|community", re.IGNORECASE)
-_TIMESTAMP: Final = re.compile(r"^\d{4}-\d\d-\d\d [\d:,]+ ", re.MULTILINE)
+_MAX_OUTPUT: Final = 1 << 16
+_CAUSES: Final = {
+    "unable to connect/login": "It cannot connect or log in to the device.",
+    "connection refused": "The device has refused the connection.",
+    "connection lost": "It has lost the connection.",
+    "connection timed out": "The connection has timed out.",
+    "timed out waiting to power off": "The host has not switched off in time.",
+    "unable to obtain correct plug status": "It cannot read the power status: check the address, login and plug.",
+    "correct privileges": "The device's user lacks a privilege.",
+    "have to set login name": "It needs a user name.",
+    "have to set login password": "It needs a password.",
+    "have to enter password": "It needs a password.",
+    "have to enter fence address": "It needs an address.",
+    "have to enter plug number": "It needs a plug.",
+    "have to enter a valid choice": "An option has an invalid value.",
+    "value you have entered": "An option has an invalid value.",
+    "not found or not accessible": "A program that it needs is not installed.",
+}
+"""What is reported for each phrase that the standard fence agents print."""
+_UNKNOWN_OPTION: Final = "Ignoring unknown option"
 _PLAIN_HOST: Final = re.compile(r"\w[\w.-]*", re.ASCII)
 
 
@@ -64,17 +84,23 @@ class Fencing(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A fence device that is a program: a standard fence agent, which reads `options`, or the operator's command."""
+    """A fence device that is a program: a standard fence agent, which reads `options`, or the operator's command.
 
-    argv: tuple[str, ...]
+    origin: its host, and its place in the fencing file. lines: the line of each option.
+    """
+
+    argv: tuple[str, ...] = field(repr=False)
     timeout: float
     options: Mapping[str, str] | None = field(default=None, repr=False)
-    status_argv: tuple[str, ...] = ()
+    status_argv: tuple[str, ...] = field(default=(), repr=False)
+    origin: str = ""
+    lines: Mapping[str, int | None] = field(default_factory=dict, repr=False)
 
     @property
     def name(self) -> str:
-        """The program's file name. Its arguments may be secret."""
-        return os.path.basename(self.argv[0])
+        """The program's file name. A word that is no program may be a whole command line, and is not shown."""
+        is_program = _find_program(self.argv[0]) or re.fullmatch(r"fence_\w+", self.argv[0])
+        return os.path.basename(self.argv[0]) if is_program else "The program"
 
     def power_off(self) -> None:
         self._run(self.argv, "off", (0,))
@@ -86,10 +112,10 @@ class Program:
         """
         if self.options is not None:
             code, output = self._run(self.argv, "status", (0, _STATUS_OFF))
-            if "Ignoring unknown option" in output:
-                raise FencingFailed(reason=f"{self.name}: {output}")
+            if _UNKNOWN_OPTION in output:
+                raise self._fail(f"has a wrong option. {self._explain(output)}")
             return "off" if code == _STATUS_OFF else "on"
-        _locate(self.argv[0])
+        self._locate(self.argv)
         if not self.status_argv:
             return None
         self._run(self.status_argv, "status", (0,))
@@ -98,19 +124,23 @@ class Program:
     def _run(self, argv: Sequence[str], action: str, accepted: Sequence[int]) -> tuple[int, str]:
         options = {} if self.options is None else {**self.options, "action": action}
         text = "".join(f"{name}={value}\n" for name, value in options.items())
+        command = [*_supervise(self.timeout), self._locate(argv), *argv[1:]]
         # A pipe would stay open while a child of the program lives.
         with tempfile.TemporaryFile() as file:
             try:
-                code = self._wait([*_supervise(self.timeout), _locate(argv[0]), *argv[1:]], text, file.fileno())
+                code = self._wait(command, text, file.fileno())
             except OSError as error:
-                raise FencingFailed(reason=f"{self.name} cannot be run: {error.strerror}.") from None
-            file.seek(max(0, file.seek(0, os.SEEK_END) - 100 * _MAX_OUTPUT))
-            output = self._clean(file.read().decode(errors="replace"))
+                raise self._fail(f"cannot be run: {error.strerror}.") from None
+            file.seek(max(0, file.seek(0, os.SEEK_END) - _MAX_OUTPUT))
+            output = file.read().decode(errors="replace")
+        if code is None:
+            raise self._fail(f"has not finished in {self.timeout:g} seconds.")
         if code not in accepted:
-            raise FencingFailed(reason=f"{self.name} has failed with exit code {code}: {output.rstrip('.')}.")
+            raise self._fail(f"has failed with exit code {code}. {self._explain(output)}")
         return code, output
 
-    def _wait(self, argv: Sequence[str], text: str, output: int) -> int:
+    def _wait(self, argv: Sequence[str], text: str, output: int) -> int | None:
+        """Run a command and return its exit code, or None after the timeout."""
         with subprocess.Popen(
             argv, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
         ) as process:
@@ -119,15 +149,24 @@ class Program:
             except subprocess.TimeoutExpired:
                 with suppress(ProcessLookupError):  # with its children, which could switch the host off much later
                     os.killpg(process.pid, signal.SIGKILL)
-                raise FencingFailed(reason=f"{self.name} has not finished in {self.timeout:g} seconds.") from None
+                return None
             return process.returncode
 
-    def _clean(self, output: str) -> str:
-        """Return the end of a program's output as one line, without passwords, and the same for the same failure."""
-        for name, value in (self.options or {}).items():
-            if value and _SECRET_OPTION.search(name):
-                output = output.replace(value, "***")
-        return to_printable(" ".join(_TIMESTAMP.sub("", output).split())[-_MAX_OUTPUT:]) or "no output"
+    def _locate(self, argv: Sequence[str]) -> str:
+        if (path := _find_program(argv[0])) is None:
+            what = "is" if argv is self.argv else "has a status_command that is"
+            raise self._fail(f"{what} not installed, or not executable.")
+        return path
+
+    def _fail(self, text: str) -> FencingFailed:
+        return FencingFailed(reason=f"{self.name} ({self.origin}) {text}")
+
+    def _explain(self, output: str) -> str:
+        """Return the known causes that a program's output names, in words that do not come from the output."""
+        unknown = [line for name, line in self.lines.items() if f"{_UNKNOWN_OPTION} '{name}=" in output]
+        causes = [f"It does not know the option in line {line}." for line in unknown]
+        causes += [cause for phrase, cause in _CAUSES.items() if phrase in output.lower()]
+        return " ".join(dict.fromkeys(causes)) or "Run it by hand to see its output, which may contain secrets."
 
 
 def _supervise(timeout: float) -> list[str]:
@@ -135,9 +174,12 @@ def _supervise(timeout: float) -> list[str]:
     return [_locate("setpriv"), "--pdeathsig", "TERM", _locate("timeout"), "--kill-after=1", f"{timeout + 1:f}"]
 
 
+def _find_program(program: str) -> str | None:
+    return shutil.which(program, path=os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin")
+
+
 def _locate(program: str) -> str:
-    path = shutil.which(program, path=os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin")
-    if path is None:
+    if (path := _find_program(program)) is None:
         raise FencingFailed(reason=f"The program {program} is not installed, or not executable.")
     return path
 
@@ -179,6 +221,8 @@ class FileFencing:
                 self.fence_timeout,
                 {name: _fill(value, host) for name, value in device.options.items()} if device.agent else None,
                 tuple(_fill(word, host) for word in device.status_command),
+                f"host {host}, {self.path}:{device.get_line()}",
+                {name: device.get_line(f"options.{name}") for name in device.options},
             )
             for device in self._find(host).fence
         ]

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Annotated, Final
 
 import msgspec
+import yaml
 
 from kilonova.core import text_files, yaml_structs
 from kilonova.core.text_files import FileInvalid
@@ -15,6 +17,7 @@ from kilonova.core.yaml_structs import Located
 
 HOST_PLACEHOLDER: Final = "{host}"
 _RESERVED_OPTIONS: Final = ("action", "option", "operation")  # the last two are former names of the first
+_NAME: Final = r"[\w.*?!\[\]-]+"
 _Address = Annotated[
     str, msgspec.Meta(extra={"pattern": r"[\w.:{}-]+", "words": "a host name or an IP address, without a port"})
 ]
@@ -30,6 +33,9 @@ class Device(Located, kw_only=True, frozen=True):
     options: dict[str, str] = {}
     command: tuple[str, ...] = ()
     status_command: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"<Device in line {self.get_line()}>"
 
 
 class Host(Located, kw_only=True, frozen=True):
@@ -52,12 +58,38 @@ class FencingFile(Located, kw_only=True, frozen=True):
 
 
 def load(path: str | Path) -> FencingFile:
-    """Read and validate the file. Raises FileInvalid, whose text has no option's value."""
-    file = yaml_structs.parse(str(path), text_files.read_text(path), FencingFile)
+    """Read and validate the file. Raises FileInvalid, whose text quotes nothing but the name of a host."""
+    text = text_files.read_text(path)
+    try:
+        return _parse(path, text)
+    except FileInvalid as error:
+        host = _find_host_at(text, error.line or 0)
+        raise FileInvalid(path, error.line, f"{error.cause} (host {host})" if host else error.cause) from None
+
+
+def _find_host_at(text: str, line: int) -> str | None:
+    """Return the name of the entry of `hosts` that has a line, if the text is valid YAML and the name is plain."""
+
+    def get(node: yaml.Node | None, key: str) -> yaml.Node | None:
+        pairs = node.value if isinstance(node, yaml.MappingNode) else ()
+        return next((value for name, value in pairs if name.value == key), None)
+
+    with suppress(yaml.YAMLError, RecursionError, ValueError, OverflowError):
+        hosts = get(yaml.compose(text, yaml.SafeLoader), "hosts")
+        entries = hosts.value if isinstance(hosts, yaml.SequenceNode) else ()
+        found = [each for each in entries if each.start_mark.line < line <= each.end_mark.line + 1]
+        name = get(found[-1], "name") if found else None
+        if isinstance(name, yaml.ScalarNode) and re.fullmatch(_NAME, name.value):
+            return str(name.value)
+    return None
+
+
+def _parse(path: str | Path, text: str) -> FencingFile:
+    file = yaml_structs.parse(str(path), text, FencingFile, has_secrets=True)
     lines: dict[str, int | None] = {}
     for host in file.hosts:
         if lines.setdefault(host.name, host.get_line()) != host.get_line():
-            raise FileInvalid(path, host.get_line(), f"the host {host.name} is already in line {lines[host.name]}")
+            raise FileInvalid(path, host.get_line(), f"this name is already in line {lines[host.name]}")
         if any(address.count(":") == 1 for address in host.check):
             raise FileInvalid(path, host.get_line("check"), "give addresses without ports, which [ha] check_ports has")
         for device in host.fence:
@@ -84,5 +116,5 @@ def _find_mistake(host: Host, device: Device) -> tuple[str, str] | None:
         return "", f"the only placeholder is {HOST_PLACEHOLDER}"
     is_pattern = any(char in host.name for char in "*?[")
     if is_pattern and not any(HOST_PLACEHOLDER in text for text in (*device.command, *device.options.values())):
-        return "", f"a device for the pattern {host.name} needs {HOST_PLACEHOLDER}, or it would fence the wrong host"
+        return "", f"a device for a pattern needs {HOST_PLACEHOLDER}, or it would fence the wrong host"
     return None

@@ -21,6 +21,7 @@ class FileInvalid(ValueError):
 
     def __init__(self, path: str | Path, line: int | None, cause: str) -> None:
         self.location, self.cause = f"{path}:{line}" if line else str(path), cause
+        self.line = line
         super().__init__(f"{self.location}: {cause}")
 
 

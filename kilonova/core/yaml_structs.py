@@ -33,13 +33,16 @@ class Located(msgspec.Struct, kw_only=True, frozen=True):
 T = TypeVar("T", bound=Located)
 
 
-def parse(name: str, text: str, kind: type[T]) -> T:
-    """Parse the text of the file `name`. An empty value counts as absent. Raises FileInvalid."""
+def parse(name: str, text: str, kind: type[T], *, has_secrets: bool = False) -> T:
+    """Parse the text of the file `name`. An empty value counts as absent. Raises FileInvalid.
+
+    has_secrets: errors quote no key either, because a missing space or quote turns a value into a key.
+    """
     try:
-        root = yaml.compose(text, yaml.SafeLoader)
+        root = _compose(name, text)
         if root is None:
             raise FileInvalid(name, None, "the file is empty")
-        result: T = _Reader(name).read(root, inspect.type_info(kind), "the file", {})
+        result: T = _Reader(name, has_secrets=has_secrets).read(root, inspect.type_info(kind), "the file", {})
     except (yaml.YAMLError, RecursionError) as error:
         for number, line in enumerate(text.split("\n"), 1):
             if odd := find_odd_space("".join(re.findall(r"^[\s-]*|:\s", line))):  # where YAML needs plain spaces
@@ -48,9 +51,20 @@ def parse(name: str, text: str, kind: type[T]) -> T:
     return result
 
 
+def _compose(name: str, text: str) -> yaml.Node | None:
+    loader = yaml.SafeLoader(text)
+    try:
+        return loader.get_single_node()
+    except (ValueError, OverflowError):
+        raise FileInvalid(name, loader.line + 1, "this is not valid YAML: a number or escape is too large") from None
+
+
 class _Reader:
-    def __init__(self, name: str) -> None:
-        self._name, self._count = name, 0
+    def __init__(self, name: str, *, has_secrets: bool) -> None:
+        self._name, self._has_secrets, self._count = name, has_secrets, 0
+
+    def _describe_key(self, key: str) -> str:
+        return "a key" if self._has_secrets else f"the key {key[:64]!r}"
 
     def _fail(self, node: yaml.Node, cause: str) -> FileInvalid:
         return FileInvalid(self._name, node.start_mark.line + 1, cause)
@@ -67,8 +81,7 @@ class _Reader:
         if isinstance(kind, inspect.StructType):
             return self._read_struct(node, kind, key)
         if isinstance(kind, inspect.DictType):
-            pairs = self._get_pairs(node, key).items()
-            return {name: self.read(value, kind.value_type, f"{key}.{name}", lines) for name, (_, value) in pairs}
+            return self._read_dict(node, kind, key, lines)
         if isinstance(kind, inspect.VarTupleType):
             if not isinstance(node, yaml.SequenceNode):
                 raise self._fail(node, f"{key} must be a list")
@@ -77,10 +90,20 @@ class _Reader:
             raise self._fail(node, f"{key} must be a single value")
         return self._read_scalar(node, kind, key)
 
+    def _read_dict(self, node: yaml.Node, kind: inspect.DictType, key: str, lines: dict[str, int]) -> dict[str, Any]:
+        values = {}
+        for name, (_, value) in self._get_pairs(node, key).items():
+            lines[f"{key}.{name}"] = value.start_mark.line + 1
+            what = f"an entry of {key}" if self._has_secrets else f"{key}.{name}"
+            values[name] = self.read(value, kind.value_type, what, lines)
+        return values
+
     def _read_scalar(self, node: yaml.ScalarNode, kind: Any, key: str) -> Any:
         text: str = node.value
         if odd := find_odd_space(text[:1] + text[-1:]):
             raise self._fail(node, f"{key} is not valid: {odd}")
+        if re.search(r"[\0\ud800-\udfff]", text):
+            raise self._fail(node, f"{key} has an escape that stands for no valid character")
         if isinstance(kind, inspect.BoolType):
             if text.lower() not in _FLAGS:
                 raise self._fail(node, f"{key} must be true or false")
@@ -105,7 +128,7 @@ class _Reader:
                 advice = find_odd_space(name) or (
                     f"did you mean {similar[0]}?" if similar else f"the keys here are {', '.join(fields)}"
                 )
-                raise self._fail(key, f"the key {name[:64]!r} is unknown: {advice}")
+                raise self._fail(key, f"{self._describe_key(name)} is unknown: {advice}")
             if not _is_empty(value):
                 values[name] = self.read(value, fields[name].type, name, lines)
         for name, field in fields.items():
@@ -127,9 +150,8 @@ class _Reader:
                 for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
                     merged = self._get_pairs(source, "the value of <<") | merged
             elif key.value in own:
-                raise self._fail(
-                    key, f"the key {key.value[:64]!r} is already in line {own[key.value][0].start_mark.line + 1}"
-                )
+                line = own[key.value][0].start_mark.line + 1
+                raise self._fail(key, f"{self._describe_key(key.value)} is already in line {line}")
             else:
                 own[key.value] = key, value
         return merged | own

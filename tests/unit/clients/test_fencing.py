@@ -1,8 +1,10 @@
 """The fencing file, the programs that it names, and the check of a host. All addresses are on loopback."""
 
+import re
 import socket
 import subprocess
 import sys
+import traceback
 from pathlib import Path
 
 import pytest
@@ -48,16 +50,74 @@ def test_an_agent_reads_its_options_and_a_command_gets_its_arguments_unchanged(f
     assert seen == ["ip=c1-bmc", "password=010", "lanplus=yes", "action=off", "[$(id) c1; x]"]
 
 
-@pytest.mark.integration
-def test_a_failure_is_reported_without_the_password(fencing, script):
-    program = script("cat; printf '\\033[2J'; exit 1")
-    (device,) = fencing(
-        f"hosts: [{{name: a, fence: [{{agent: {program}, options: {{password: hush}}}}]}}]"
-    ).list_devices("a")
+def describe_failure(call):
+    """Return all that a log could show of a call's error."""
     with pytest.raises(FencingFailed) as caught:
-        device.power_off()
-    assert caught.value.text == "fence_test has failed with exit code 1: password=*** action=off \\x1b[2J."
-    assert "hush" not in repr(device)
+        call()
+    return "".join(traceback.format_exception(caught.value))
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    "device",
+    [
+        "{agent: PROGRAM, options: {pwd: hush}}",
+        "{command: [PROGRAM, hush], status_command: [PROGRAM, hush]}",
+        "{command: [PROGRAM -p hush], status_command: [PROGRAM]}",
+        "{command: [/bin/false], status_command: [ask hush]}",
+        "{agent: fence_ipmilan -p hush}",
+    ],
+)
+def test_a_failure_names_host_file_and_line_but_no_option_argument_or_output(fencing, script, device):
+    program = script('text="$(cat) $*"; echo "$text"; echo "$text" | tr a-z A-Z; exit 1')
+    (found,) = fencing(f"hosts:\n- name: a\n  fence: [{device.replace('PROGRAM', str(program))}]").list_devices("a")
+    for text in map(describe_failure, (found.power_off, found.get_status)):
+        assert re.search(r"\(host a, .*fencing.yaml:3\)", text), text
+        assert "hush" not in (text + repr(found)).lower()
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(not Path("/usr/sbin/fence_ipmilan").exists(), reason="needs Debian's package fence-agents")
+def test_an_option_that_a_real_agent_does_not_know_is_named_by_its_line(fencing):
+    with socket.socket(type=socket.SOCK_DGRAM) as bmc:
+        bmc.bind(("127.0.0.1", 0))
+        (device,) = fencing(f"""hosts:
+          - name: a
+            fence:
+              - agent: fence_ipmilan
+                options:
+                  ip: 127.0.0.1
+                  ipport: {bmc.getsockname()[1]}
+                  username: hush
+                  pwd: hush
+                  verbose: 1
+                  power_timeout: 1
+        """).list_devices("a")
+        text = describe_failure(device.power_off)
+    assert ("does not know the option in line 9" in text, "hush" in text) == (True, False), text
+
+
+@pytest.mark.parametrize(
+    "device",
+    [
+        "{agent: x, options: {password:hush}}",
+        "{agent: x, options: {password: a,hush}}",
+        "{agent: x, options: {password hush: 1}}",
+        "{agent: x, options: {a: b, hush: c, hush: d}}",
+        "{agent: x, password=hush}",
+        "{agent: x, options: {password: *hush}}",
+        "{agent: x, options: {password: !hush!a b}}",
+        "{agent: x, options: {password: !hush b}}",
+        "{agent: x, options: {password: {hush: [a]}}}",
+        '{agent: x, options: {password: "hush\\ud800"}}',
+        '{agent: x, options: {password: "hush\\UFFFFFFFF"}}',
+        '{command: [x, "hush\\0"]}',
+    ],
+)
+def test_a_mistake_in_a_device_is_reported_without_its_text(fencing, device):
+    text = describe_failure(fencing(f"hosts:\n- name: a\n  fence: [{device}]\n- name: b").load)
+    assert ("fencing.yaml:3: " in text, "hush" in text) == (True, False), text
+    assert "(host a)" in text or "not valid YAML" in text
 
 
 @pytest.mark.integration
@@ -111,7 +171,7 @@ def test_a_host_cannot_inject_options_through_its_name(fencing, host):
         ("{name: a, check: ['127.0.0.1:22']}", "without ports"),
         ("{name: a, fense: []}", "did you mean fence?"),
         ("{name: a, fence: [{command: [x, '{hostname}']}]}", "the only placeholder is {host}"),
-        ("{name: first}", "first is already in line 2"),
+        ("{name: first}", "already in line 2 (host first)"),
     ],
 )
 def test_a_mistake_in_the_file_is_named_with_its_line(fencing, entry, cause):
