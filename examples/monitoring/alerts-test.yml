@@ -252,6 +252,16 @@ tests:
             exp_annotations: {summary: "The recovery of a host is unfenced. `kilonova ha status` names the reason."}
   - interval: 1m
     input_series:
+      - {series: 'kilonova_ha_waiting_servers', values: 0 3 2 2 0}
+    alert_rule_test:
+      - {alertname: KilonovaServersWaitForRoom, eval_time: 4m}
+      - alertname: KilonovaServersWaitForRoom
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "Servers of a fenced host are down, because no host has room. `kilonova ha status HOST` lists them."}
+  - interval: 1m
+    input_series:
       - {series: 'kilonova_ha_paused', values: 1x250}
     alert_rule_test:
       - {alertname: KilonovaFencingPaused, eval_time: 239m}

@@ -84,6 +84,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The recovery of a host is {{ $labels.status }}. `kilonova ha status` names the reason."
+      - alert: KilonovaServersWaitForRoom
+        expr: max(kilonova_ha_waiting_servers) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Servers of a fenced host are down, because no host has room. `kilonova ha status HOST` lists them.
       - alert: KilonovaFencingPaused
         expr: max(kilonova_ha_paused) > 0
         for: 4h

@@ -22,7 +22,7 @@ from kilonova.bus.rpc_method import Call
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.eligibility import EligibilityMatrix, FilterSwitch, Subject
-from kilonova.core.scheduling.move_plan import PlannedRebalance, PlanRebalance
+from kilonova.core.scheduling.move_plan import HostRule, PlannedRebalance, PlanRebalance
 from kilonova.core.scheduling.request_spec import RequestSpec, Selection
 
 # -- messages ----------------------------------------------------------------------------------------------------
@@ -222,11 +222,16 @@ class PlanMoves(msgspec.Struct, frozen=True):
 
     specs, sources: the request spec and the current host, by server UUID.
     live: the servers that would be live-migrated from their sources.
+    rule_of: for servers that cannot use all hosts alike, the index in `rules`.
+    together: sets of servers that get one host or none, when it is the turn of the first one.
     """
 
     specs: dict[str, RequestSpec]
     sources: dict[str, str] = {}
     live: tuple[str, ...] = ()
+    rules: tuple[HostRule, ...] = ()
+    rule_of: dict[str, int] = {}
+    together: tuple[tuple[str, ...], ...] = ()
 
 
 class PlannedMoves(msgspec.Struct, frozen=True):

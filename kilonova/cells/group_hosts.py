@@ -36,8 +36,12 @@ def list_member_hosts(databases: Databases, group: str) -> set[MemberHost]:
     return _read_from_cells(databases, group, row)
 
 
-def reserve(databases: Databases, group: str, hosts_by_server: Mapping[str, str]) -> None:
+def reserve(
+    databases: Databases, group: str, hosts_by_server: Mapping[str, str], failed_hosts: Collection[str] = ()
+) -> None:
     """Record new hosts for members of a server group, all or none, if the group's policy allows them.
+
+    failed_hosts: hosts whose members do not count.
 
     Does nothing for a host that is already recorded, or for a deleted group. Raises HostRefused if the policy forbids a
     host, and GroupMembersUnavailable.
@@ -54,7 +58,7 @@ def reserve(databases: Databases, group: str, hosts_by_server: Mapping[str, str]
             recorded |= current
         new = set(hosts_by_server.items()) - recorded
         for server, host in sorted(new):
-            others = [used for member, used in recorded if member != server]
+            others = [used for member, used in recorded if member != server and used not in failed_hosts]
             if reason := objection(row.policy, row.most, others, host):
                 raise HostRefused(policy=row.policy, group=group, host=host, reason=reason)
             recorded.add((server, host))

@@ -18,6 +18,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.extra_spec_rules import OWN_RULES, REBALANCE
+from kilonova.compute.ha import protection
 from kilonova.compute.notifications import resources
 from kilonova.compute.servers import actions, migration_setup, resize
 from kilonova.compute.servers.guest_features import SHARES
@@ -26,6 +27,7 @@ from kilonova.core import clock, host_faults, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Forbidden, NotFound
 from kilonova.core.image_properties import is_true
+from kilonova.core.scheduling.move_plan import HostRule, Preference
 from kilonova.core.server import Server
 from kilonova.db.queries import host_workload, move_batches, move_planning, servers
 from kilonova.db.queries.hosts import COMPUTE
@@ -233,17 +235,22 @@ def plan_drain(
     host_servers = _load_servers(cell.database, host)
     crossing = {server.uuid for server in _list_crossing(api, kind, host_servers, authorize)}
     with cell.database.read() as connection:
-        facts = move_planning.read_facts(connection)
+        facts, harmful = move_planning.read_facts(connection), move_planning.list_harmful_hosts(connection)
     reasons = {
         server.uuid: found.reason + (_WAITS if found.temporary else "")
         for server in host_servers
         if (found := find_hindrance(api, ctx, kind, server, facts)) is not None
     }
     ready = [server for server in host_servers if server.uuid not in reasons]
-    moves = {server.uuid: Move(cross_cell=server.uuid in crossing) for server in ready}
+    moves = {one.uuid: Move(cross_cell=one.uuid in crossing, excluded_hosts=tuple(sorted(harmful))) for one in ready}
     specs = {one.uuid: migration_setup.build_request_spec(api, one, cell.uuid, moves[one.uuid]) for one in ready}
     live = tuple(server.uuid for server in ready if kind.ways[server.vm_state] is _LIVE)
-    planned = api.bus.call(plan_moves, PlanMoves(specs, {one.uuid: one.host or host for one in ready}, live), ctx=ctx)
+    protecting = protection.ProtectingHosts(api)
+    rule_of = {one.uuid: index for one in ready if (index := protecting.find(cell.database, one)) is not None}
+    rules = tuple(HostRule(preferences=(Preference(names),)) for names in protecting.sets)
+    message = PlanMoves(specs, {one.uuid: one.host or host for one in ready}, live, rules, rule_of)
+    planned = api.bus.call(plan_moves, message, ctx=ctx)
+    losing = {uuid for uuid, index in rule_of.items() if planned.hosts.get(uuid) not in protecting.sets[index]}
     reasons |= planned.reasons
     return [
         Member(server.uuid, server.display_name, "stays", reason=reasons[server.uuid], source=server.host)
@@ -255,7 +262,8 @@ def plan_drain(
             destination=planned.hosts[server.uuid],
             cross_cell=server.uuid in crossing,
             source=server.host,
-            move_reason=f"Drains {server.host}.",
+            move_reason=f"Drains {server.host}." + (f" {protection.PROTECTION_LOST}" if server.uuid in losing else ""),
+            loses_protection=server.uuid in losing,
         )
         for server in host_servers
     ]

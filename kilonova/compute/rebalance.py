@@ -161,6 +161,5 @@ def notify(api: ApiContext, ctx: Context, phase: str, cell: str, batch: Batch) -
     fields |= {status: counts[status] for status in ("moved", "stays", "gone")}
     payload = partial(wrap_versioned, "RebalancePayload", "1.0", fields)
     publisher = f"nova-conductor:{api.settings.host}"
-    api.notifications.send(
-        f"rebalance.{phase}", payload, publisher, versioned=True, ctx=ctx, error=batch.status == "failed"
-    )
+    is_error = batch.status == "failed" or any(member.harmed_by for member in batch.servers)
+    api.notifications.send(f"rebalance.{phase}", payload, publisher, versioned=True, ctx=ctx, error=is_error)

@@ -14,6 +14,7 @@ from kilonova.compute import move_batches
 from kilonova.compute.aggregates import AggregateNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.ha import protection
 from kilonova.compute.servers import migration_setup
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import Context
@@ -91,7 +92,9 @@ def plan(api: ApiContext, ctx: Context, request: RebalanceRequest) -> RebalanceP
     threshold = settings.rebalance_spread_threshold if request.threshold is None else request.threshold
     pinned = tuple({member.source or "" for member in candidates.staying})
     specs, movable = tuple(candidates.specs), tuple(candidates.movable)
-    message = PlanRebalance(request.goal, specs, movable, max_moves, pinned, tuple(usable), threshold / 100)
+    message = PlanRebalance(
+        request.goal, specs, movable, max_moves, pinned, tuple(usable), threshold / 100, candidates.protecting.sets
+    )
     planned = api.bus.call(plan_rebalance, message, ctx=ctx)
     members = candidates.members
     moves = (replace(members[row.server], destination=row.destination, move_reason=row.reason) for row in planned.moves)
@@ -117,10 +120,10 @@ def select_hosts(api: ApiContext, request: RebalanceRequest) -> set[str]:
 
 
 def _read_cell(api: ApiContext, connection: Connection) -> tuple[set[str], MoveFacts]:
-    """Return a cell's hosts that are enabled and up, and the facts of its servers."""
+    """Return a cell's hosts that are enabled, up and have harmed no server, and the facts of its servers."""
     rows = services.list_services(connection, binary=hosts.COMPUTE)
     usable = {row.host for row in rows if move_batches.takes_servers(api, row)}
-    return usable, move_planning.read_facts(connection)
+    return usable - move_planning.list_harmful_hosts(connection), move_planning.read_facts(connection)
 
 
 class _Candidates:
@@ -134,6 +137,7 @@ class _Candidates:
     def __init__(self, api: ApiContext, ctx: Context, kind: move_batches.BatchKind) -> None:
         self._api, self._ctx, self._kind = api, ctx, kind
         self._index_by_spec: dict[bytes, int] = {}
+        self.protecting = protection.ProtectingHosts(api)
         self.movable: list[MovableServer] = []
         self.members: dict[str, Member] = {}
         self.specs: list[RequestSpec] = []
@@ -152,9 +156,9 @@ class _Candidates:
             index = self._index_by_spec.setdefault(_encode(shared), len(self.specs))
             if index == len(self.specs):
                 self.specs.append(shared)
-            way = self._kind.ways[server.vm_state].name
+            way, protecting = self._kind.ways[server.vm_state].name, self.protecting.find(cell.database, server)
             self.movable.append(
-                MovableServer(server.uuid, server.host or "", index, way == "live", spec.requested_networks)
+                MovableServer(server.uuid, server.host or "", index, way == "live", spec.requested_networks, protecting)
             )
             self.members[server.uuid] = replace(member, way=way)
 

@@ -70,9 +70,9 @@ def select_destinations(
         _place(selector, servers, trace, together=not moving)
         with trace.timed("alternates"):
             selections = selector.build_selections(servers, alternates=alternates)
-        if request.group is not None:
+        if request.group is not None and (group := request.spec.group) is not None:
             with trace.timed("claim"):
-                pipeline.take_group_hosts(request.group.uuid, trace.winners)
+                pipeline.take_group_hosts(group.uuid, trace.winners, group.failed_hosts)
         return selections
     except BaseException:
         claims.undo()

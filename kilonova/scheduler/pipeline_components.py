@@ -12,10 +12,10 @@ from kilonova.scheduler.plugins import Filter, RequestFilter, Weigher
 from kilonova.scheduler.ranked_hosts_cache import HostListCache
 from kilonova.scheduler.settings import SchedulerSettings
 
-TakeGroupHosts = Callable[[str, Mapping[str, str]], None]
+TakeGroupHosts = Callable[[str, Mapping[str, str], tuple[str, ...]], None]
 
 
-def ignore_group_hosts(_group: str, _hosts: Mapping[str, str]) -> None:
+def ignore_group_hosts(_group: str, _hosts: Mapping[str, str], _failed_hosts: tuple[str, ...]) -> None:
     """Do nothing: in dry runs, this replaces the callback that stores the hosts of server group members."""
 
 

@@ -121,6 +121,8 @@ def group_of(spec: RequestSpec, placed: Iterable[tuple[str, str]] | Mapping[str,
     if spec.group is None:
         return None
     pairs = frozenset(placed.items() if isinstance(placed, Mapping) else placed)
+    if failed := spec.group.failed_hosts:
+        pairs = frozenset(pair for pair in pairs if pair[1] not in failed)
     return GroupState(
         uuid=spec.group.uuid,
         policy=spec.group.policy,

@@ -46,7 +46,7 @@ from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
-from kilonova.scheduler.planner import planner, rebalancing
+from kilonova.scheduler.planner import rebalancing, sequence
 from kilonova.scheduler.planner.requests import PlanInputs
 from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
 from kilonova.scheduler.ranked_hosts_cache import HostListCache, IncrementalPlacementClient
@@ -257,7 +257,7 @@ class Scheduler:
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
         """Choose destination hosts for a series of server migrations, without claiming the hosts."""
-        return planner.plan_moves(self._get_plan_inputs(ctx), message)
+        return sequence.plan_moves(self._get_plan_inputs(ctx), message)
 
     def plan_rebalance(self, ctx: Context, message: PlanRebalance) -> PlannedRebalance:
         """Choose the migrations that spread or pack servers, without claiming their hosts."""

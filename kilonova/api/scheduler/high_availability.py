@@ -7,8 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.api.scheduler.request_types import SchedulerRequest
-from kilonova.compute.ha import modes, plan, recoveries
-from kilonova.compute.ha.transitions import NEEDS_OPERATOR
+from kilonova.compute.ha import lost_protection, modes, plan, recoveries
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
 from kilonova.http.fields import BOOL, Enum, Field, Obj, Str, wrap
@@ -16,7 +15,7 @@ from kilonova.http.operation import Op
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show the modes that were set, the resulting mode of each host, and each host's latest recovery."""
+    """Show the modes that were set, the resulting mode of each host, latest recoveries, and lost protection."""
     applied, (latest, unreachable) = modes.load(req.api.cells.api), recoveries.list_latest(req.api)
     return {
         "ha": {
@@ -24,6 +23,7 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
             "modes": [row._asdict() for row in modes.list_stored(req.api)],
             "hosts": {host: mode._asdict() for host, mode in sorted(applied.hosts.items())},
             "recoveries": [_view(progress) for progress in latest],
+            "lost_protection": [row._asdict() for row in lost_protection.list_servers(req.api, applied)],
             "unreachable_cells": unreachable,
         }
     }
@@ -72,7 +72,7 @@ def _view(progress: recoveries.Progress) -> dict[str, Any]:
         "status": recovery.status,
         "reason": recovery.events[-1].reason,
         "current": progress.current,
-        "needs_operator": progress.current and recovery.status in NEEDS_OPERATOR,
+        "needs_operator": progress.needs_operator,
         "last_heartbeat": clock.iso_z(recovery.last_heartbeat),
         "events": [msgspec.structs.asdict(event) | {"time": clock.iso_z(event.time)} for event in recovery.events],
         "servers": msgspec.to_builtins(progress.servers),

@@ -32,7 +32,7 @@ _HOST_COMMANDS: Final = {
     "fence": "power off a host whose hypervisor or storage hangs, with all its guests, and recover its servers",
     "confirm-off": "confirm that a silent host is powered off, and recover its servers",
     "retry": "repeat a recovery that has left servers behind, or was cancelled",
-    "cancel": "end a recovery after the running evacuations have finished",
+    "cancel": "end a recovery after the running evacuations have finished, or its wait for room",
 }
 _POLL_S: Final = 0.5
 
@@ -100,7 +100,8 @@ def _show_plan(arguments: argparse.Namespace) -> int:
     except KilonovaError as error:
         print(f"kilonova: {to_printable(error.text, keep_lines=True)}", file=sys.stderr)
         return 2
-    _show_table(members, ("Server", "Name", "Priority", "Destination", "Reason"), arguments.format)
+    rows = [{"loses_protection": False} | member for member in members]  # an older API lacks it
+    _show_table(rows, ("Server", "Name", "Priority", "Destination", "Loses protection", "Reason"), arguments.format)
     return int(any(member["status"] == "stays" and member["priority"] is not None for member in members))
 
 
@@ -170,6 +171,9 @@ def _print_overview(overview: Document) -> None:
     if overview["recoveries"]:
         print()
         _show_table(overview["recoveries"], ("Host", "Last heartbeat", "Status", "Current", "Reason"))
+    if overview.get("lost_protection"):
+        print("\nThese servers have moved to hosts that do not protect them:")
+        _show_table(overview["lost_protection"], ("Server", "Name", "Host", "Source"))
     applied = [host["mode"] for host in overview["hosts"].values()]
     paused = " All fencing is paused." if overview["paused"] else ""
     print(f"Hosts in mode recover: {applied.count('recover')}. In mode report: {applied.count('report')}.{paused}")

@@ -29,13 +29,15 @@ def follow(title: str, batch: Document, read: Callable[[], Document]) -> Documen
 def format_summary(title: str, batch: Document) -> str:
     """Return a sentence with a batch's status and its number of servers in each status."""
     counts = Counter(member["status"] for member in batch["servers"])
+    counts += Counter("harmed" for member in batch["servers"] if member.get("harmed_by"))
     numbers = ", ".join(f"{status}: {count}" for status, count in sorted(counts.items()))
     return f"The {title} is {batch['status']}{f' ({numbers})' if numbers else ''}."
 
 
 def is_incomplete(batch: Document) -> bool:
-    """Return whether a batch has failed, was cancelled, or has left a server on its host."""
-    return batch["status"] in ("failed", "cancelled") or any(member["status"] == "stays" for member in batch["servers"])
+    """Return whether a batch has failed, was cancelled, or has harmed a server or left one on its host."""
+    is_left = any(member["status"] == "stays" or member.get("harmed_by") for member in batch["servers"])
+    return is_left or batch["status"] in ("failed", "cancelled")
 
 
 def show_members(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:

@@ -35,14 +35,35 @@ class HostMode(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Modes:
-    """The modes of all hosts that have one, directly or through an aggregate. paused: no host is fenced."""
+    """The modes of all hosts that have one, directly or through an aggregate.
+
+    paused: no host is fenced.
+    storage: the hosts of each aggregate that has `shared_storage`.
+    recovering: the hosts in mode recover. recovering_files: those of them that have `shared_storage`.
+    declared: the hosts whose own mode has `shared_storage`.
+    """
 
     hosts: Mapping[str, HostMode]
     paused: bool
+    storage: tuple[frozenset[str], ...]
+    declared: frozenset[str]
+    recovering: frozenset[str]
+    recovering_files: frozenset[str]
 
     def get(self, host: str) -> HostMode:
         """Return the mode of a host, which is off by default."""
         return self.hosts.get(host, HostMode())
+
+    def list_storage_peers(self, host: str) -> frozenset[str] | None:
+        """Return the hosts that are declared to share a host's storage, including that host.
+
+        Those whose own modes declare it count as one aggregate. For a host that is alone in that, any other may share
+        its storage, and the result is None.
+        """
+        if not self.get(host).shared_storage:
+            return frozenset((host,))
+        peers = frozenset[str]().union(*(hosts for hosts in (*self.storage, self.declared) if host in hosts))
+        return None if len(peers) == 1 and host in self.declared else peers
 
 
 def load(database: Database) -> Modes:
@@ -60,7 +81,16 @@ def load(database: Database) -> Modes:
         mode = min((each.mode for each in both), key=MODES.index)
         by_host[host] = HostMode(mode, any(each.shared_storage for each in both))
     by_host |= {row.name: HostMode(row.mode, row.shared_storage) for row in rows if row.scope == HOST}
-    return Modes(by_host, any(row.scope == CLOUD for row in rows))
+    shared = [name for name, mode in by_aggregate.items() if mode.shared_storage]
+    recovering = frozenset(host for host, each in by_host.items() if each.mode == RECOVER)
+    return Modes(
+        by_host,
+        any(row.scope == CLOUD for row in rows),
+        tuple(frozenset(host for aggregate, host in members if aggregate == name) for name in shared),
+        frozenset(row.name for row in rows if row.scope == HOST and row.shared_storage),
+        recovering,
+        frozenset(host for host in recovering if by_host[host].shared_storage),
+    )
 
 
 def list_stored(api: ApiContext) -> list[ModeRow]:

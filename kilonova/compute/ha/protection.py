@@ -16,10 +16,11 @@ from kilonova.compute.settings import ComputeSettings
 from kilonova.core import states
 from kilonova.core.context import service_context
 from kilonova.core.server import DISK_POOL, BlockDevice, Server, boots_from_volume
-from kilonova.db.queries import block_devices
+from kilonova.db.queries import block_devices, hosts
 from kilonova.sql.engine import Database
 
 DEFAULT_PRIORITY: Final = 50
+PROTECTION_LOST: Final = "It loses its protection against host failures there."
 ACTION: Final = actions.ROWS["recover"]
 NOT_PROTECTED: Final = f"It is not protected: {HA} is off."
 
@@ -50,11 +51,6 @@ def get_protection(settings: ComputeSettings, server: Server) -> Protection:
     return Protection(recovery or settings.default_recovery, DEFAULT_PRIORITY if priority is None else int(priority))
 
 
-def sort_for_recovery(settings: ComputeSettings, servers: Iterable[Server]) -> list[Server]:
-    """Return servers in the order of their recovery: by priority, then the oldest first."""
-    return sorted(servers, key=lambda server: (-get_protection(settings, server).priority, server.id))
-
-
 def find_obstacle(api: ApiContext, cell: Database, server: Server, *, shared_storage: bool) -> str | None:
     """Return why a server cannot be recovered if its host fails, apart from a lack of room; None if it can.
 
@@ -69,17 +65,59 @@ def find_obstacle(api: ApiContext, cell: Database, server: Server, *, shared_sto
         return f"Its vm_state is {server.vm_state}."
     if error := actions.find_rejection(api, ACTION, replace(server, task_state=None), service_context(overwrite=False)):
         return error.text
-    is_reachable = shared_storage or str(server.system_metadata.get(DISK_POOL, "")).startswith("rbd")
-    if not is_reachable and needs_its_files(api.settings, cell, server):
+    if not (shared_storage or is_in_ceph(server)) and needs_its_files(api.settings, cell, server):
         return f"Its disks are local to the host. With {HA}=rebuild it would get new ones, without its data."
     return None
 
 
 def needs_its_files(settings: ComputeSettings, cell: Database, server: Server) -> bool:
     """Return whether the server may only be recovered on a host that reaches its root or ephemeral disks."""
-    if get_protection(settings, server).recovery == "rebuild":
-        return False
+    return get_protection(settings, server).recovery != "rebuild" and has_local_disks(cell, server)
+
+
+def has_local_disks(cell: Database, server: Server) -> bool:
+    """Return whether a server has a root or ephemeral disk that is no volume."""
     return bool(server.ephemeral_gb) or _has_local_data(block_devices.list_for_server(cell, server.uuid))
+
+
+def is_in_ceph(server: Server) -> bool:
+    """Return whether a server's local disks are in Ceph."""
+    return str(server.system_metadata.get(DISK_POOL, "")).startswith("rbd")
+
+
+def list_protecting_hosts(
+    settings: ComputeSettings, cell: Database, all_modes: modes.Modes, server: Server, source: str | None
+) -> frozenset[str] | None:
+    """Return the hosts on which a server keeps the protection that it has on `source`; None if it has none there."""
+    if source not in all_modes.recovering or not get_protection(settings, server).protected:
+        return None
+    is_mixed = source in all_modes.recovering_files and len(all_modes.recovering_files) < len(all_modes.recovering)
+    if is_mixed and not is_in_ceph(server) and needs_its_files(settings, cell, server):
+        return all_modes.recovering_files
+    return all_modes.recovering
+
+
+class ProtectingHosts:
+    """The distinct results of `list_protecting_hosts` for the servers of a plan, in `sets`."""
+
+    def __init__(self, api: ApiContext) -> None:
+        self._settings, self._modes = api.settings, modes.load(api.cells.api)
+        self.sets = (self._modes.recovering, self._modes.recovering_files)
+
+    def find(self, cell: Database, server: Server) -> int | None:
+        """Return the index of the hosts that keep a server protected; None if it has no protection to lose."""
+        found = list_protecting_hosts(self._settings, cell, self._modes, server, server.host)
+        return None if found is None else self.sets.index(found)
+
+
+def list_unprotecting_hosts(api: ApiContext, cell: str, server: Server) -> set[str]:
+    """Return the hosts on which a server would lose its protection."""
+    all_modes = modes.load(api.cells.api)
+    protecting = list_protecting_hosts(api.settings, api.cells.database(cell), all_modes, server, server.host)
+    if protecting is None:
+        return set()
+    with api.cells.api.read() as connection:
+        return {host for host, _ in hosts.list_mappings(connection)} - protecting
 
 
 def _has_local_data(devices: Iterable[BlockDevice]) -> bool:

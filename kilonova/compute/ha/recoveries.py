@@ -16,7 +16,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.db.queries import host_recoveries, move_batches
 from kilonova.db.queries import hosts as host_rows
-from kilonova.db.queries.host_recoveries import EVACUATING, OPEN, PENDING, Event, Recovery
+from kilonova.db.queries.host_recoveries import EVACUATING, INCOMPLETE, OPEN, PENDING, Event, Recovery
 from kilonova.db.queries.move_batches import Member
 from kilonova.sql.connection import Connection
 
@@ -42,12 +42,18 @@ class FencingRefused(Conflict):
 class Progress(NamedTuple):
     """A recovery with the status of each server, once it evacuates.
 
-    current: it has not ended, or its host has sent no heartbeat since.
+    current: it is open or incomplete, or its host has sent no heartbeat since.
     """
 
     recovery: Recovery
     servers: tuple[Member, ...]
     current: bool
+
+    @property
+    def needs_operator(self) -> bool:
+        """Whether protected servers may be down, or unmanageable, until an operator acts."""
+        lacks_room = self.recovery.status == EVACUATING and any(member.awaits_room for member in self.servers)
+        return lacks_room or (self.current and self.recovery.status in transitions.NEEDS_OPERATOR)
 
 
 def list_latest(api: ApiContext) -> tuple[list[Progress], list[str]]:
@@ -67,12 +73,7 @@ def get_latest(api: ApiContext, host: str) -> Progress:
 
 def _read(connection: Connection, recoveries: list[Recovery]) -> list[Progress]:
     current = {recovery.uuid for recovery in host_recoveries.list_current(connection)} if recoveries else ()
-    return [Progress(each, _list_members(connection, each), each.uuid in current) for each in recoveries]
-
-
-def _list_members(connection: Connection, recovery: Recovery) -> tuple[Member, ...]:
-    batches = move_batches.list_for_host(connection, recovery.host) if recovery.batch else ()
-    return next((batch.servers for batch in batches if batch.uuid == recovery.batch), ())
+    return [Progress(one, move_batches.list_members(connection, one.batch), one.uuid in current) for one in recoveries]
 
 
 def order_fencing(api: ApiContext, ctx: Context, host: str) -> Progress:
@@ -150,7 +151,7 @@ def _retry(connection: Connection, api: ApiContext, ctx: Context, cell: str, rec
 
 
 def _cancel(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
-    if recovery.status in PENDING:  # the owner stays, whose fence device may still switch the host off
+    if recovery.status in (*PENDING, INCOMPLETE):  # the owner stays, whose fence device may still switch the host off
         reason = "An operator has cancelled the recovery."
         transitions.set_status(connection, api, recovery, "cancelled", reason, ctx.user_id)
     elif recovery.status == EVACUATING and recovery.batch:

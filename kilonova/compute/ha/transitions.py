@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -85,13 +86,27 @@ def announce(api: ApiContext, recovery: Recovery, event: Event) -> None:
     api.notifications.send(f"host_recovery.{event.status}", payload, publisher, versioned=True, error=is_error)
 
 
+def _forget_failures(member: Member) -> Member:
+    return replace(
+        member, status="waiting", attempts=0, busy_since=None, awaits_room=False, failed_on=(), refused_by=()
+    )
+
+
 def start_evacuation(
-    connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery, reason: str
+    connection: Connection,
+    api: ApiContext,
+    ctx: Context,
+    cell: str,
+    recovery: Recovery,
+    reason: str,
+    renew: Callable[[Member], Member] = _forget_failures,
 ) -> Recovery:
     """Force a host down that is known to be off, and start the batch that evacuates its servers.
 
     The caller has locked the host's agent, and seen that it has not restarted. An agent that starts later learns from
     its first heartbeat that it must not run these servers.
+
+    renew: returns the record with which a server continues that an earlier batch of this recovery has left behind.
     """
     host = recovery.host
     services.set_forced_down(connection, services.find_service(connection, host, COMPUTE).id, forced_down=True)
@@ -99,10 +114,7 @@ def start_evacuation(
     for earlier in move_batches.list_for_host(connection, host):
         move_batches.set_status(connection, earlier.uuid, "cancelling", ("running", "paused"))
         if earlier.uuid == recovery.batch:  # only its records know which servers were running, and which have left
-            members = [
-                replace(each, status="waiting", attempts=0, busy_since=None) if each.status == "stays" else each
-                for each in earlier.servers
-            ]
+            members = [renew(each) if each.status == "stays" else each for each in earlier.servers]
     batch = Batch(ids.new_uuid(), RECOVERY, host, "running", api.settings.max_evacuations_per_host, tuple(members))
     move_batches.insert(connection, batch)
     journal.insert(

@@ -15,6 +15,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.pci.ports import list_requests as list_port_requests
 from kilonova.core.pci.requests import PciRequest
+from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.core.server_location import Location
@@ -54,6 +55,9 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     root_image: for an unshelve, the image with the root disk's content.
     zone: for an unshelve, the availability zone to pin the server to; empty to unpin it.
     on_shared_storage: for an evacuation, whether the destination must or must not have the disks; None for either.
+    excluded_hosts: hosts that the server must not get.
+    keeps_protection: prefer the hosts on which the server stays protected against host failures.
+    failed_hosts: hosts on which the members of the server's affinity group do not count.
     """
 
     migration: str = ""
@@ -71,6 +75,9 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     zone: str | None = None
     block: bool | None = None
     on_shared_storage: bool | None = None
+    excluded_hosts: tuple[str, ...] = ()
+    keeps_protection: bool = False
+    failed_hosts: tuple[str, ...] = ()
 
 
 class ChangeCell(msgspec.Struct, frozen=True):
@@ -140,16 +147,20 @@ def build_request_spec(api: ApiContext, server: Server, cell: str, move: Move) -
 
 
 def build_planning_specs(
-    api: ApiContext, servers: Sequence[Server], cell: str, ignored: Mapping[str, Sequence[str]]
+    api: ApiContext,
+    servers: Sequence[Server],
+    cell: str,
+    ignored: Mapping[str, Sequence[str]],
+    failed_hosts: tuple[str, ...] = (),
 ) -> dict[str, RequestSpec]:
     """Build the request specs for planning the moves of many servers within a cell, by server.
 
-    ignored: the hosts to which each server must not move, besides its own.
+    ignored: the hosts to which each server must not move, besides its own. failed_hosts: as in `Move`.
 
     The specs lack what no scheduling depends on, so that similar servers get equal ones. A server without a stored
     spec is omitted. The network service is asked only about servers whose ports have allocations.
     """
-    specs, move = {}, Move()
+    specs, move = {}, Move(failed_hosts=failed_hosts)
     for start in range(0, len(servers), _CHUNK):
         chunk = servers[start : start + _CHUNK]
         stored = build_requests.get_specs(api.cells.api, [server.uuid for server in chunk])
@@ -179,15 +190,19 @@ def _adapt_spec(
     extra_specs = (move.flavor or spec.flavor).extra_specs
     of_ports = list_port_requests(vifs, extra_specs, server.image_properties) if vifs else ()
     of_flavor = move.pci_requests if move.flavor else spec.pci_requests
+    group = spec.group
+    if group is not None and group.policy == AFFINITY:
+        group = msgspec.structs.replace(group, failed_hosts=move.failed_hosts)
     return msgspec.structs.replace(
         spec,
+        group=group,
         flavor=move.flavor or spec.flavor,
         pci_requests=(*of_ports, *(row for row in of_flavor if row.requester is None)),
         num_instances=1,
         availability_zone=None if move.forced else zone,
         force_hosts=(move.to_host,) if move.forced and move.to_host else (),
         force_nodes=(),
-        ignore_hosts=tuple(ignored),
+        ignore_hosts=(*ignored, *move.excluded_hosts),
         requested_destination=Destination(host=move.to_host, cell=cell, allow_cross_cell_move=move.cross_cell),
         requested_networks=interfaces,
     )

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from kilonova.clients.fencing import FenceDevice, Fencing, FencingFailed
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import modes, plan, transitions
+from kilonova.conductor.ha.failed_checks import WAITING
 from kilonova.conductor.ha.metrics import FENCE_ATTEMPTS
 from kilonova.conductor.ha.silence import Silence
 from kilonova.core import clock
@@ -63,6 +64,8 @@ class Attempt:
     recovery: as it was claimed, with this attempt as its owner.
     get_silence: returns the latest reading of the heartbeats.
     is_early: the conductor's `startup_delay` has not passed.
+    awaits_failures: the host has responded earlier, and has not failed the checks for `service_down_time` yet.
+    result: the column `responds` after this attempt's last check, if it has made one.
     """
 
     api: ApiContext
@@ -72,8 +75,9 @@ class Attempt:
     get_silence: Callable[[], Silence]
     recovery: Recovery
     is_early: bool = False
+    awaits_failures: bool = False
     checked_at: float = float("-inf")
-    responds: bool | None = None
+    result: dict[str, bool | None] = field(default_factory=dict)
 
     def run(self) -> None:
         """Check the host, fence it if nothing forbids that, and store the result."""
@@ -89,6 +93,8 @@ class Attempt:
         self._require_no_response()
         if self.is_early:
             raise _Stop("held", "The conductor has just started: see [ha] startup_delay.")
+        if self.awaits_failures:
+            raise _Stop(*(() if self.recovery.responds is False else WAITING))
         if modes.load(self.api.cells.api).get(self.recovery.host).mode == modes.REPORT:
             raise _Stop("reported", "The host does not respond. It would be fenced, but its mode is report.")
         self._require_room()
@@ -101,8 +107,9 @@ class Attempt:
         try:
             response = self.fencing.check(host, silence.heartbeats[host].address)
         except FencingFailed as error:
+            self.result = {"responds": self.recovery.responds or None}
             raise _Stop("held", f"The host cannot be checked. {error.text}") from None
-        self.checked_at, self.responds = clock.monotonic(), response is not None
+        self.checked_at, self.result = clock.monotonic(), {"responds": None if response is None else True}
         if response is not None:
             raise _Stop("responding", f"The host is not fenced: only its agent is down or cut off. {response}")
         if hold := _find_hold(self.api, modes.load(self.api.cells.api), self.get_silence(), host):
@@ -111,6 +118,7 @@ class Attempt:
             raise _Stop(
                 "held", "Working hosts do not respond to the check either: see [ha] check_ports and the firewalls."
             )
+        self.result = {"responds": False}
 
     def _responds(self, host: str, address: str | None) -> bool:
         try:
@@ -202,9 +210,8 @@ class Attempt:
         """Store the check's result, also if an operator has cancelled meanwhile: `confirm-off` relies on it."""
         try:
             with self._lock((*PENDING, "cancelled")) as (connection, recovery):
-                checked = {} if self.responds is None else {"responds": self.responds}
                 recovery = host_recoveries.update(
-                    connection, recovery, owner=None, attempted_at=clock.utcnow(), **checked
+                    connection, recovery, owner=None, attempted_at=clock.utcnow(), **self.result
                 )
                 if not verdict and recovery.status == "fencing":
                     verdict = ("held", "The fencing was interrupted, and the host is checked again.")

@@ -7,23 +7,25 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
 from typing import Final
 
 from kilonova.clients.fencing import Fencing
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha import modes, transitions
+from kilonova.compute.ha import leftovers, modes, transitions
 from kilonova.conductor.ha import metrics
 from kilonova.conductor.ha.attempt import RECOVERED, RETURNED, SWITCHED_OFF, Attempt, Verdict
+from kilonova.conductor.ha.failed_checks import FailedChecks, has_responded
 from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.ha.silence import Silence
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.metrics import OFF, Meters
-from kilonova.db.queries import host_recoveries
-from kilonova.db.queries.host_recoveries import ENDED, OPEN, PENDING, Event, Heartbeat, Recovery
+from kilonova.db.queries import host_recoveries, move_batches
+from kilonova.db.queries.host_recoveries import ENDED, EVACUATING, INCOMPLETE, OPEN, PENDING, Event, Heartbeat, Recovery
 from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
@@ -31,6 +33,7 @@ LOG = logging.getLogger(__name__)
 _LEASE_INTERVALS: Final = 5
 _IDLE_INTERVALS: Final = 5  # between readings while no host has a mode
 _MAX_ATTEMPTS: Final = 32
+_MIN_CHECKS: Final = 3  # in `service_down_time`, of a host that has stopped responding
 
 
 class HostMonitor:
@@ -41,9 +44,10 @@ class HostMonitor:
     ) -> None:
         self._api, self._cell, self._fencing, self._settings, self._meters = api, cell, fencing, settings, meters
         self._database = api.cells.database(cell)
-        self._silence = Silence(settings)
+        self._silence, self._failed_checks = Silence(settings), FailedChecks()
         self._started_at, self._idle_until = clock.monotonic(), float("-inf")
         self._attempts: dict[str, Attempt] = {}  # by recovery
+        self._review_at = float("-inf")  # infinite while a review runs
         for result in ("off", "failed"):  # so that the first attempt shows as an increase
             meters.record(metrics.FENCE_ATTEMPTS, 0, result)
         self.periodic = PeriodicTasks([Task("host-monitor", settings.interval, self.check)], log_failure)
@@ -66,17 +70,65 @@ class HostMonitor:
             self._silence = self._silence.advance(host_recoveries.list_heartbeats(connection) if is_used else ())
         if not is_used:
             self._idle_until = clock.monotonic() + _IDLE_INTERVALS * self._settings.interval
-        counts = Counter(recovery.status for recovery in current)
-        for status in (*OPEN, *ENDED):
-            self._meters.record(metrics.RECOVERIES, counts[status], status)
-        self._meters.record(metrics.PAUSED, all_modes.paused)
-        handled = {recovery.host for recovery in current}
+        self._measure(current, all_modes)
+        self._start_review([recovery for recovery in current if recovery.status == INCOMPLETE])
+        handled = {recovery.host for recovery in current if self._is_about_this_silence(recovery)}
         for host, heartbeat in self._silence.heartbeats.items():
             if host not in handled and self._silence.is_silent(host) and all_modes.get(host).mode != modes.OFF:
                 current += self._open(heartbeat)
-        for recovery in sorted(current, key=lambda each: each.attempted_at or datetime.min):  # attempts are limited
-            if recovery.status in PENDING:
-                self._advance(recovery, all_modes)
+        pending = [recovery for recovery in current if recovery.status in PENDING]
+        self._failed_checks.advance(
+            each for each in pending if self._silence.is_silent(each.host) and not self._is_early
+        )
+        for recovery in sorted(pending, key=lambda each: each.attempted_at or datetime.min):  # attempts are limited
+            self._advance(recovery, all_modes)
+
+    def _is_about_this_silence(self, recovery: Recovery) -> bool:
+        heartbeat = self._silence.heartbeats.get(recovery.host)
+        return recovery.status in OPEN or (heartbeat is not None and heartbeat.time == recovery.last_heartbeat)
+
+    def _measure(self, current: Sequence[Recovery], all_modes: modes.Modes) -> None:
+        counts, waiting = Counter(recovery.status for recovery in current), 0
+        for status in (*OPEN, *ENDED):
+            self._meters.record(metrics.RECOVERIES, counts[status], status)
+        for recovery in current:
+            if recovery.status in (EVACUATING, INCOMPLETE) and self._is_about_this_silence(recovery):
+                with self._database.read() as connection:
+                    waiting += sum(one.awaits_room for one in move_batches.list_members(connection, recovery.batch))
+        self._meters.record(metrics.WAITING_SERVERS, waiting)
+        self._meters.record(metrics.PAUSED, all_modes.paused)
+
+    def _start_review(self, incomplete: Sequence[Recovery]) -> None:
+        """Look at incomplete recoveries in another thread, because the scheduler may take long to reply."""
+        if incomplete and clock.monotonic() >= self._review_at:
+            self._review_at = float("inf")
+            try:
+                runtime.start("leftovers", partial(self._review, incomplete))
+            except RuntimeError:
+                self._review_at = float("-inf")
+                raise
+
+    def _review(self, incomplete: Sequence[Recovery]) -> None:
+        try:
+            for recovery in incomplete:
+                try:
+                    leftovers.review(self._api, self._cell, recovery)
+                except Exception as error:
+                    log_failure(LOG, error, "The servers left on host %s could not be reviewed", recovery.host)
+        finally:
+            self._review_at = clock.monotonic() + self._api.settings.recovery_retry_interval
+
+    @property
+    def _is_early(self) -> bool:
+        return clock.monotonic() - self._started_at < self._settings.startup_delay
+
+    def _awaits_failures(self, recovery: Recovery) -> bool:
+        return has_responded(recovery) and self._failed_checks.get_duration(recovery) < self._settings.down_time
+
+    def _get_retry_interval(self, recovery: Recovery) -> float:
+        interval = self._api.settings.recovery_retry_interval
+        is_counting = recovery.responds is False and self._awaits_failures(recovery)
+        return min(interval, self._settings.down_time / _MIN_CHECKS) if is_counting else interval
 
     def _open(self, heartbeat: Heartbeat) -> list[Recovery]:
         event = Event(
@@ -106,12 +158,10 @@ class HostMonitor:
             self._change(recovery, RETURNED)
         elif all_modes.get(recovery.host).mode == modes.OFF:
             self._change(recovery, SWITCHED_OFF)
-        elif self._silence.is_silent(recovery.host) and (
-            recovery.owner is not None or idle_s >= self._api.settings.recovery_retry_interval
-        ):
-            is_early = clock.monotonic() - self._started_at < self._settings.startup_delay
-            if not is_early or recovery.status == "suspected":  # further attempts are left to older conductors
-                self._start_attempt(recovery, is_early=is_early)
+        elif self._silence.is_silent(recovery.host):
+            is_due = recovery.owner is not None or idle_s >= self._get_retry_interval(recovery)
+            if is_due and (not self._is_early or recovery.status == "suspected"):  # else it is left to older conductors
+                self._start_attempt(recovery, is_early=self._is_early)
 
     def _advance_ordered(self, recovery: Recovery, idle_s: float) -> None:
         with self._database.read() as connection:
@@ -132,8 +182,9 @@ class HostMonitor:
 
     def _start_attempt(self, recovery: Recovery, *, is_early: bool) -> None:
         if len(self._attempts) < _MAX_ATTEMPTS and (claimed := self._change(recovery, owner=ids.new_uuid())):
+            waits = self._awaits_failures(claimed)
             attempt = Attempt(
-                self._api, self._cell, self._fencing, self._meters, lambda: self._silence, claimed, is_early
+                self._api, self._cell, self._fencing, self._meters, lambda: self._silence, claimed, is_early, waits
             )
             self._attempts[recovery.uuid] = attempt
             try:

@@ -24,7 +24,7 @@ from kilonova.db.queries.move_batches import UNFINISHED
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield the task of starting a rebalancing, if the latest one has ended and began an interval ago.
 
-    An aggregate or zone that does not exist is a finding without a repair.
+    An aggregate or zone that does not exist is a finding without a repair. So is a rebalancing that harmed a server.
     """
     settings = api.settings
     goal = settings.rebalance_goal
@@ -37,6 +37,10 @@ def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
         yield Finding("hosts", f"The rebalancing that [rebalance] schedules cannot start: {error.text}", None, grace=0)
         return
     latest = rebalance.find_latest(api)
+    if latest and (harmful := sorted({member.harmed_by for member in latest.servers if member.harmed_by})):
+        text = f"Moves to {', '.join(harmful)} have harmed servers; the schedule waits for a rebalancing by hand"
+        yield Finding("harm", text, None, grace=0)
+        return
     is_due = latest is None or clock.age(latest.started_at) >= settings.rebalance_interval
     if is_due and (latest is None or latest.status not in UNFINISHED):
         text = f"The scheduled rebalancing with the goal {goal} is started"

@@ -11,12 +11,36 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 Goal = Literal["spread", "pack"]
 
 
+class Preference(msgspec.Struct, frozen=True):
+    """Hosts that a server gets before the others, or with `avoided` after them, whatever their weights."""
+
+    hosts: frozenset[str]
+    avoided: bool = False
+
+
+class HostRule(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The hosts that a planned server may get.
+
+    only: None for all hosts. refusal: the reason that a plan gives if none of them accepts the server.
+    preferences: the most important one first.
+    """
+
+    only: frozenset[str] | None = None
+    refusal: str = ""
+    preferences: tuple[Preference, ...] = ()
+
+    def get_penalty(self, host: str) -> tuple[bool, ...]:
+        """Return for each preference whether a host fails it."""
+        return tuple((host in each.hosts) == each.avoided for each in self.preferences)
+
+
 class MovableServer(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """A server that a rebalancing may move.
 
     spec: the index of its request spec in `PlanRebalance.specs`.
     live: it would be live-migrated.
     networks: its `RequestSpec.requested_networks`, which servers cannot share.
+    protecting: the index in `PlanRebalance.protecting` of the only hosts that keep it protected, if it is.
     """
 
     uuid: str
@@ -24,6 +48,7 @@ class MovableServer(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     spec: int
     live: bool = True
     networks: tuple[dict[str, Any], ...] = ()
+    protecting: int | None = None
 
 
 class PlanRebalance(msgspec.Struct, frozen=True):
@@ -42,6 +67,7 @@ class PlanRebalance(msgspec.Struct, frozen=True):
     pinned_hosts: tuple[str, ...] = ()
     hosts: tuple[str, ...] | None = None
     threshold: float = 0.0
+    protecting: tuple[frozenset[str], ...] = ()
 
 
 class PlannedMove(msgspec.Struct, frozen=True):

@@ -62,13 +62,17 @@ class Destination(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GroupSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The server group of a request, with the hosts its members are on when the request is made."""
+    """The server group of a request, with the hosts its members are on when the request is made.
+
+    failed_hosts: hosts whose members do not count, because the group is being recovered from them.
+    """
 
     uuid: str
     policy: str
     rules: dict[str, int] = {}
     hosts: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
+    failed_hosts: tuple[str, ...] = ()
 
 
 class ResourceGroup(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -18,8 +18,10 @@ from kilonova.sql.engine import Database
 PENDING: Final = ("suspected", "responding", "reported", "held", "fencing", "unfenced")
 """The statuses of a recovery whose host is not known to be off."""
 EVACUATING: Final = "evacuating"
+INCOMPLETE: Final = "incomplete"
+"""The status of a recovery that has left protected servers behind. It lasts until none of them is down."""
 OPEN: Final = (*PENDING, EVACUATING)
-ENDED: Final = ("done", "incomplete", "cancelled", "returned")
+ENDED: Final = ("done", INCOMPLETE, "cancelled", "returned")
 _KEPT_PER_HOST: Final = 20
 
 
@@ -39,7 +41,7 @@ class Recovery(msgspec.Struct, frozen=True):
     batch: the uuid of the batch of evacuations, once the host is off.
     owner: identifies the running attempt to check and fence the host, if any.
     attempted_at: when that attempt last renewed its lease, or when the last one ended.
-    responds: whether the host responded to the last check; None if it could not be checked yet.
+    responds: whether the host responded to the last check; None without a check, or if the fault may lie elsewhere.
     ordered: an operator has ordered the fencing because of the host's fault, so heartbeats do not end the recovery.
     """
 
@@ -93,7 +95,7 @@ _IS_STILL_SILENT = (
     .where(services.c.host == _R.host, agents.c.last_seen_up == _R.last_heartbeat, *_IS_COMPUTE)
     .exists()
 )
-_CURRENT = _COLUMNS.where(sa.or_(_R.status.in_(OPEN), _IS_STILL_SILENT)).order_by(_R.id)
+_CURRENT = _COLUMNS.where(sa.or_(_R.status.in_((*OPEN, INCOMPLETE)), _IS_STILL_SILENT)).order_by(_R.id)
 _NEWEST_DROPPED = sa.select(_R.id).where(_OF_HOST).order_by(_R.id.desc()).offset(_KEPT_PER_HOST).limit(1)
 _DROP_OLD = sa.delete(host_recoveries).where(_OF_HOST, _R.id <= sa.bindparam("b_id"), _R.status.in_(ENDED))
 _INSERT = sa.insert(host_recoveries)
@@ -170,7 +172,7 @@ def list_latest(connection: Connection) -> list[Recovery]:
 
 
 def list_current(connection: Connection) -> list[Recovery]:
-    """Return the recoveries that have not ended, or whose host has sent no heartbeat since."""
+    """Return the recoveries that are open or incomplete, or whose host has sent no heartbeat since."""
     return [_from_row(row) for row in connection.execute(_CURRENT)]
 
 

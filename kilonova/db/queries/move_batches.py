@@ -34,6 +34,12 @@ class Member(msgspec.Struct, frozen=True):
     move_reason: why a plan moves it.
     priority, stopped, attempts: in a recovery, its priority, whether it stays off, and the evacuations started so far.
     blocked_by: the server that keeps its host from becoming empty, if it stays for that reason.
+    awaits_room: in a recovery, no host accepts it at present, and it is evacuated as soon as one does.
+    failed_on, refused_by: in a recovery, the hosts on which its evacuation has failed, and those that lack its files.
+    group: in a recovery, its affinity group, once it has started to move.
+    loses_protection: its destination does not protect it against host failures, as its source did.
+    host, vm_state: where it was, and in which state, when its migration ended.
+    harmed_by: the destination of a migration after which it was in ERROR, or did not run.
     """
 
     server: str
@@ -51,6 +57,14 @@ class Member(msgspec.Struct, frozen=True):
     stopped: bool = False
     attempts: int = 0
     blocked_by: str | None = None
+    awaits_room: bool = False
+    failed_on: tuple[str, ...] = ()
+    refused_by: tuple[str, ...] = ()
+    group: str | None = None
+    loses_protection: bool = False
+    host: str | None = None
+    vm_state: str | None = None
+    harmed_by: str | None = None
 
 
 class Batch(msgspec.Struct, frozen=True):
@@ -77,6 +91,7 @@ _UNFINISHED = _COLUMNS.where(_B.status.in_(UNFINISHED))
 _REBALANCING = _COLUMNS.add_columns(_B.created_at).where(_B.host == NO_HOST).order_by(_B.id)
 _FIRST_SERVICE = sa.select(services.c.id).order_by(services.c.id).limit(1).with_for_update()
 _INSERT, _DELETE = sa.insert(move_batches), sa.delete(move_batches).where(_OF_HOST)
+_DELETE_ONE = sa.delete(move_batches).where(_THIS)
 _SET_MEMBERS = sa.update(move_batches).where(_THIS).values(servers=sa.bindparam("v_servers"))
 _SET_STATUS = (
     sa.update(move_batches)
@@ -123,9 +138,20 @@ def read(connection: Connection, uuid: str, *, lock: bool = False) -> Batch:
     return _from_row(connection.execute(_LOCKED if lock else _BY_UUID, {"b_uuid": uuid}).first())
 
 
+def list_members(connection: Connection, uuid: str | None) -> tuple[Member, ...]:
+    """Return the servers of a batch; none if there is no such batch."""
+    row = connection.execute(_BY_UUID, {"b_uuid": uuid}).first() if uuid else None
+    return () if row is None else _from_row(row).servers
+
+
 def list_for_host(connection: Connection, host: str) -> list[Batch]:
     """Return the move batches (such as drains) of a host, oldest first."""
     return [_from_row(row) for row in connection.execute(_BY_HOST, {"b_host": host})]
+
+
+def delete(connection: Connection, uuid: str) -> None:
+    """Delete the record of a batch that has ended."""
+    connection.execute(_DELETE_ONE, {"b_uuid": uuid})
 
 
 def delete_for_host(connection: Connection, host: str) -> None:

@@ -1,7 +1,7 @@
 """Finds destinations for servers with the scheduler's filters and weighers; each choice accounts for earlier moves.
 
-`select_host` chooses as the scheduler would, for drains and recoveries. `find_host` chooses among the hosts that serve
-the goal of a rebalancing, and checks only as many of them as necessary.
+`rank_hosts` orders hosts as the scheduler would, for drains and recoveries. `find_host` chooses among the hosts that
+serve the goal of a rebalancing, and checks only as many of them as necessary.
 """
 
 from __future__ import annotations
@@ -14,14 +14,13 @@ from typing import Final
 import numpy as np
 from msgspec.structs import replace
 
-from kilonova.bus.calls import PlanMoves, PlannedMoves
 from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count
 from kilonova.core.pci.placement import get_providers
 from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.host_fit import HardwareRequest
-from kilonova.core.scheduling.move_plan import find_hypervisor_mismatch
+from kilonova.core.scheduling.move_plan import HostRule, find_hypervisor_mismatch
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.decision_trace import Trace
@@ -77,17 +76,23 @@ class Planner:
             self.model.move(server, destination)
             self._requests.moved[server.uuid] = destination.state.host
 
-    def select_host(self, server: PlannedServer) -> Destination | str:
-        """Return the host that the server's migration or evacuation would get, or why it would get none.
+    def has_placed_members(self, server: PlannedServer) -> bool:
+        """Return whether members of the server's group have hosts that count."""
+        group = self._requests.build(server).group
+        return group is not None and bool(group.placed)
+
+    def rank_hosts(self, server: PlannedServer, rule: HostRule) -> list[Destination] | str:
+        """Return the hosts that the server's migration or evacuation could get, the best first, or why there is none.
 
         Raises NoValidHost and the other errors of the scheduler.
         """
         run_token.yield_to_waiters()
         request = self._requests.build(server)
         candidates = self._requests.get_candidates(server, request)
-        fitting = [found for host in candidates.claims if (found := self._fit(server, request, candidates, host))]
-        if not fitting and candidates.refusal:
-            return candidates.refusal
+        hosts = [host for host in candidates.claims if rule.only is None or self.model.states[host].host in rule.only]
+        fitting = [found for host in hosts if (found := self._fit(server, request, candidates, host))]
+        if not fitting and (refusal := rule.refusal or candidates.refusal):
+            return refusal
         fitting.sort(key=lambda found: found.host)
         states, trace = [found.state for found in fitting], Trace(None, (server.uuid,), request.spec)
         trace.hosts = tuple(state.host for state in states or self.model.states)
@@ -97,11 +102,12 @@ class Planner:
         if not (passing := run_filters(filters, request, states, passing, trace)):
             raise build_no_valid_host(trace, 1, 0)
         scores = Ranking(self._weighers, request, states).compute_scores(passing)[0]
-        tried = [fitting[index] for index in order_hosts(passing, scores, request.settings)]
+        ranked = [fitting[index] for index in order_hosts(passing, scores, request.settings)]
+        ranked.sort(key=lambda found: rule.get_penalty(found.state.host))
         mismatch = None
-        for found in tried[: request.settings.max_attempts]:  # the winner and its alternates
+        for index, found in enumerate(ranked[: request.settings.max_attempts]):  # the winner and its alternates
             if (mismatch := self._find_mismatch(server, found.state)) is None:
-                return found
+                return ranked[index:]
         return f"Migration pre-check error: {mismatch}."
 
     def find_host(self, server: PlannedServer, wanted: Mask, costs: Floats) -> Destination | str:
@@ -272,20 +278,3 @@ def _find_rejection(checks: Checks, state: HostState) -> str | None:
         with as_no_valid_host("Filter", name):  # entered only now, because this runs for each host
             raise
     return None
-
-
-def plan_moves(inputs: PlanInputs, message: PlanMoves) -> PlannedMoves:
-    """Choose a destination host for each server, in the given order."""
-    planner, moves = Planner(inputs), PlannedMoves({}, {})
-    for uuid, spec in message.specs.items():
-        try:
-            server = planner.add_server(uuid, spec, message.sources.get(uuid), live=uuid in message.live)
-            found = planner.select_host(server)
-        except Invalid as error:
-            found = describe_refusal(error)
-        if isinstance(found, str):
-            moves.reasons[uuid] = found
-        else:
-            planner.move(server, found)
-            moves.hosts[uuid] = found.state.host
-    return moves

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator
+from typing import Final
 
 import numpy as np
 from msgspec.structs import replace
@@ -19,6 +20,8 @@ from kilonova.scheduler.planner.host_model import Destination, HostModel, Planne
 from kilonova.scheduler.planner.planner import Planner
 from kilonova.scheduler.planner.requests import Mask, PlanInputs, describe_refusal, has_network_constraints
 from kilonova.scheduler.weighing import Floats
+
+_UNPROTECTED: Final = "It would lose its protection against host failures on each host to which it should move."
 
 
 def plan_rebalance(inputs: PlanInputs, message: PlanRebalance) -> PlannedRebalance:
@@ -57,6 +60,7 @@ class _Plan:
     servers: the movable servers of each host, after the moves so far.
     moved: the servers that have left their source, in the order of their last moves.
     reasons, malformed: why servers cannot move.
+    protecting: the only hosts to which each protected server may move.
     """
 
     def __init__(self, inputs: PlanInputs, message: PlanRebalance) -> None:
@@ -68,6 +72,8 @@ class _Plan:
         self.reasons: dict[str, str] = {}
         self.malformed: dict[str, str] = {}
         self.pinned_hosts = set(message.pinned_hosts)
+        self.protecting: dict[str, Mask] = {}
+        masks = [np.array([state.host in hosts for state in self.model.states]) for hosts in message.protecting]
         self.limited = self.has_changed_destinations = False
         for row in sorted(message.servers, key=lambda row: row.uuid):
             spec = message.specs[row.spec]
@@ -79,6 +85,8 @@ class _Plan:
                 self.malformed[row.uuid] = describe_refusal(error)
                 self.pinned_hosts.add(row.host)
                 continue
+            if row.protecting is not None:
+                self.protecting[row.uuid] = masks[row.protecting]
             if server.source is not None:
                 self.servers[server.source].append(server)
         self.initial_counts = [len(servers) for servers in self.servers]
@@ -110,7 +118,10 @@ class _Plan:
 
     def find_host(self, server: PlannedServer, wanted: Mask, costs: Floats) -> Destination | None:
         """Return the wanted host with the lowest cost that accepts a server. If none does, record why."""
-        found = self.planner.find_host(server, wanted, costs) if wanted.any() else None
+        allowed = wanted & self.protecting[server.uuid] if server.uuid in self.protecting else wanted
+        found: Destination | str | None = _UNPROTECTED if wanted.any() else None
+        if allowed.any():
+            found = self.planner.find_host(server, allowed, costs)
         if isinstance(found, str) and server not in self.moved:
             self.reasons[server.uuid] = found
         else:

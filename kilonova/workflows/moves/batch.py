@@ -17,6 +17,7 @@ from kilonova.compute import hosts, move_limits, rebalance
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.ha import modes, protection
 from kilonova.compute.move_batches import KINDS, find_hindrance
 from kilonova.compute.move_limits import MoveSlots
 from kilonova.compute.servers import actions, lookup, migration_setup, resize
@@ -45,6 +46,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
+from kilonova.workflows.moves import batch_harm
 from kilonova.workflows.moves.batch_steps import (
     BatchRun,
     create_context,
@@ -62,7 +64,7 @@ _SOON_S, _POLL_S, _PAUSED_S = 0.2, 1.0, 30.0
 
 @declare
 def move_batch() -> Workflow[NoParams, NoState]:
-    """Move the servers of a drain, restore or rebalancing. A failed move does not stop the other moves."""
+    """Move the servers of a drain, restore or rebalancing. A host that harms a server gets no further one."""
     steps = (
         Step("announce", announce, NOTHING, why="The scheduler must know whether the host takes servers.", tries=TRIES),
         Step("move", move, NOTHING, why="Starts moves until none is left. Each of them undoes itself.", tries=TRIES),
@@ -135,7 +137,13 @@ def _select_ready(
             break
         if entry.status == "waiting" and not (kind.planned and entry.destination in leaving):
             server = by_uuid.get(entry.server)
-            members[index] = entry = _check_member(api, run, batch, entry, server, facts)
+            entry = _check_member(api, run, batch, entry, server, facts)
+            if server is not None and entry.status == "waiting":
+                destination = _get_destination(batch, entry)
+                why = batch_harm.find_objection(members, server.host, destination)
+                if why or (why := _find_lost_protection(api, run, server, destination) if kind.planned else None):
+                    entry = replace(entry, status="stays", reason=why)
+            members[index] = entry
             if server is not None and entry.status == "waiting" and entry.reason is None:
                 if kind.empties and (other := _find_remaining_server(api, run, members, entry.source or "")):
                     why = f"Host {entry.source} will not become empty, because server {other} stays on it."
@@ -145,6 +153,21 @@ def _select_ready(
         if entry.status in ("waiting", "moving"):
             leaving.add(entry.source)
     return ready, elsewhere
+
+
+def _find_lost_protection(api: ApiContext, run: BatchRun, server: Server, destination: str | None) -> str | None:
+    """Return why a planned move is not made, if modes or the server's policy have changed since the plan."""
+    if _loses_protection(api, run, server, server.host, destination):
+        return f"It would lose its protection against host failures on {destination}."
+    return None
+
+
+def _loses_protection(
+    api: ApiContext, run: BatchRun, server: Server, source: str | None, destination: str | None
+) -> bool:
+    database, all_modes = api.cells.database(run.database), modes.load(api.cells.api)
+    protecting = protection.list_protecting_hosts(api.settings, database, all_modes, server, source)
+    return protecting is not None and destination not in protecting
 
 
 def _get_destination(batch: Batch, member: Member) -> str | None:
@@ -221,14 +244,27 @@ def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: Found
         return member if member.cross_cell else replace(member, status="gone", reason=None)
     member = replace(member, destination=migration.dest_compute)
     if migration.status in ("completed", "confirmed", "done"):
-        return replace(member, status="moved", reason=None)
+        return _end_move(api, run, member, found, None)
     if migration.status not in migrations.UNDER_WAY:
-        return replace(member, status="stays", destination=None, reason=get_failure_reason(api, run, migration))
+        return _end_move(api, run, member, found, get_failure_reason(api, run, migration))
     if migration.status == "finished" and not (member.cross_cell and found.server.task_state):
         try:
             resize.confirm_if_healthy(api, create_context(run), found)
         except (Conflict, Invalid) as error:
-            return mark_busy(member, f"Its migration is not confirmed: {error.text}")
+            member = mark_busy(member, f"Its migration is not confirmed: {error.text}")
+            is_off = error.details.get("what") == "power state"
+            if is_off or member.status == "stays":
+                member = replace(member, host=found.server.host, vm_state=found.server.vm_state)
+            return replace(member, harmed_by=member.destination if is_off else None)
+    return replace(member, harmed_by=None)
+
+
+def _end_move(api: ApiContext, run: BatchRun, member: Member, seen: FoundServer, failure: str | None) -> Member:
+    """Return the record of a server whose migration has ended. seen: the server, as it was read before that."""
+    server = servers.get(api.cells.database(seen.cell or run.database), member.server) or seen.server
+    member = batch_harm.record_result(member, server, failure)
+    if member.status == "moved" and _loses_protection(api, run, server, member.source, member.destination):
+        return replace(member, loses_protection=True, reason=member.reason or protection.PROTECTION_LOST)
     return member
 
 
@@ -269,6 +305,9 @@ def _start_move(
     method = kind.ways[server.vm_state]
     host = _get_destination(batch, member)
     params = Move(ids.new_uuid(), host, stopped=server.vm_state == states.STOPPED, cross_cell=member.cross_cell)
+    if host is None:
+        harmful = move_planning.list_harmful_hosts(connection) | batch_harm.list_harmful_hosts(batch.servers)
+        params = replace(params, excluded_hosts=tuple(sorted(harmful)), keeps_protection=True)
     if not servers.update(connection, server.uuid, {}, version=server.version):
         return member
     try:

@@ -27,7 +27,7 @@ from kilonova.workflows.engine.step import (
 
 BatchRun = Run[NoParams, NoState]
 
-_NO_HOST: Final = NoValidHost(reason="").text.strip()
+NO_HOST: Final = NoValidHost(reason="").text.strip()
 
 
 def read_batch(api: ApiContext, run: BatchRun) -> Batch:
@@ -64,7 +64,7 @@ def get_failure_reason(api: ApiContext, run: BatchRun, migration: Migration) -> 
     fault = servers.get_faults(api.cells.database(run.database), [server]).get(server)
     if fault is None or fault.created_at < migration.created_at:
         return f"Its migration has ended as {migration.status}."
-    return f"{_NO_HOST} {fault.details}" if fault.message.startswith(_NO_HOST) else fault.message
+    return f"{NO_HOST} {fault.details}" if fault.message.startswith(NO_HOST) else fault.message
 
 
 def create_context(run: BatchRun) -> Context:
@@ -80,11 +80,15 @@ def on_end(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> W
         batch = move_batches.read(connection, run.subject, lock=True)
         status = "failed" if failure else "cancelled" if batch.status == "cancelling" else "done"
         reason = failure.text if failure else f"The {batch.kind if batch.host else 'rebalancing'} was cancelled."
-        members = [
-            replace(entry, status="stays", reason=reason) if entry.status == "waiting" else entry
-            for entry in batch.servers
-        ]
+        members = [_leave(entry, status, reason) if entry.status == "waiting" else entry for entry in batch.servers]
         move_batches.set_members(connection, batch.uuid, members)
         move_batches.set_status(connection, batch.uuid, status)
 
     return write
+
+
+def _leave(member: Member, status: str, reason: str) -> Member:
+    """Return the record of a server that is still waiting when its batch ends with a status."""
+    if member.awaits_room and status != "cancelled":
+        return replace(member, status="stays")
+    return replace(member, status="stays", reason=reason, awaits_room=False, loses_protection=False)

@@ -7,14 +7,16 @@ its guest (`conductor.reconcilers.migrations`).
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha import protection
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import migrations
+from kilonova.db.queries import migrations, servers
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
@@ -49,7 +51,7 @@ _POLL_INTERVAL_S = 5.0  # a host that has just died looks alive until its last h
 
 @declare
 def evacuate() -> Workflow[Move, MoveState]:
-    """Rebuild a server on another host because its host is down. After a failure it is in ERROR on the old host."""
+    """Rebuild a server on another host because its host is down. After a failure it is on the old host."""
     steps = (
         replace(SETTLE, notifies=("evacuate",)),
         Step("check", check_host, NOTHING, why="A live migration may have saved the guest meanwhile.", tries=TRIES),
@@ -156,10 +158,21 @@ def on_failed(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Set the server to ERROR after a failed evacuation, so that it can be evacuated again.
 
     The server keeps its state if the evacuation was cancelled or unnecessary, or a forced host could not be claimed.
+    So it does in a host's recovery, which leaves it as it would be without the attempt.
     """
     unscheduled = not run.state.selections
     keeps_state = failure.code in ("cancelled", AlreadyMigrated.code) or (unscheduled and run.params.forced)
-    values = {} if keeps_state else {"vm_state": states.ERROR}
+    values: dict[str, Any] = {} if keeps_state else {"vm_state": states.ERROR}
+    if not keeps_state and run.order.row == protection.ACTION.name:
+        values = _get_state_without_attempt(api, run)
     return finish_on_destination.end_task(
         api, run, values, update_migration(run, status="error" if unscheduled else "failed")
     )
+
+
+def _get_state_without_attempt(api: ApiContext, run: MoveRun) -> dict[str, Any]:
+    """Return the state of a server that a recovery could not move. A start or stop that it has cancelled counts."""
+    server = servers.get(api.cells.database(run.database), run.subject)
+    if server is None or server.vm_state != (states.ACTIVE if run.params.stopped else states.STOPPED):
+        return {}
+    return finish_on_destination.get_final_state(run)

@@ -1,8 +1,10 @@
 """Workflow `recover_host`, in a host's cell: evacuates the protected servers of a host that is known to be off.
 
 It runs a batch like a drain, with three differences. An evacuation cancels the server's task instead of waiting for it,
-because that task cannot finish without the host. Servers start by priority. A failed evacuation is repeated,
-and so is a failed start on the new host.
+because that task cannot finish without the host. Servers get their hosts from a plan, by priority. A failed
+evacuation is repeated, and so is a failed start on the new host.
+
+The workflow ends if only servers without room are left. `compute.ha.leftovers` starts another when there is some.
 """
 
 from __future__ import annotations
@@ -17,7 +19,8 @@ from msgspec.structs import replace
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.ha import modes, plan, protection, transitions
+from kilonova.compute.ha import leftovers, modes, plan, protection, transitions
+from kilonova.compute.ha.destinations import LACKS_FILES, Choice, get_rank
 from kilonova.compute.servers import actions, migration_setup
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.evacuate import find_shelved_image
@@ -47,8 +50,11 @@ from kilonova.workflows.moves.batch_steps import BatchRun
 
 MAX_ATTEMPTS: Final = 5
 _TRIES: Final = 30  # a quarter of an hour: if this workflow gives up, the servers stay down
-_SOON_S, _POLL_S = 0.1, 0.5
-_NOT_CANCELLED: Final = ("deleting", "soft-deleting")
+_SOON_S, _POLL_S, _PLAN_S = 0.1, 0.5, 2.0
+_PRECEDENCE_S: Final = 120.0
+"""Seconds for which an evacuation delays less important ones, which could take the room that its retry would need."""
+
+_Starts = dict[str, tuple[Server, Move]]
 
 
 @declare
@@ -73,24 +79,25 @@ def evacuate(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     """Check the evacuations in progress, and start more within the limits of the host and the cell."""
     batch = batch_steps.read_batch(api, run)
     # This comes before the list of servers, so that one that arrives in between is in one of the two.
-    expects_more = not _list_unfinished(batch.servers) and batch_steps.has_incoming_servers(api, run, batch)
+    expects_more = not _has_work(batch.servers) and batch_steps.has_incoming_servers(api, run, batch)
     known = {member.server for member in batch.servers}
     on_host = plan.list_servers(api, api.cells.database(run.database), batch.host)
     members = [*batch.servers, *(plan.build_member(api, server) for server in on_host if server.uuid not in known)]
     now = _read_situation(api, run, batch, members)
     members = [_follow(api, run, now, member) if member.status == "moving" else member for member in members]
     members = [_check(api, run, now, member) if member.status == "waiting" else member for member in members]
-    members.sort(key=lambda member: -(member.priority or 0))
-    ready = {
-        member.server: _prepare(api, run, now.servers[member.server], member) for member in _select(api, now, members)
-    }
+    members.sort(key=get_rank)
+    ready = _select(api, run, now, members) if batch.status == "running" else {}
     if ready or tuple(members) != batch.servers:
         return Parked((), _SOON_S, partial(_store, api, run, members, ready))
-    if batch.status == "cancelling":
-        is_over = not any(member.status == "moving" for member in members)
-    else:
-        is_over = not (_list_unfinished(members) or expects_more)
-    return Done() if is_over else Parked((), _POLL_S)
+    if any(member.status == "moving" for member in members):
+        return Parked((), _POLL_S)
+    is_over = batch.status == "cancelling" or not (_has_work(members) or expects_more)
+    return Done() if is_over else Parked((), min(_PLAN_S, api.settings.recovery_retry_interval))
+
+
+def _has_work(members: Sequence[Member]) -> bool:
+    return any(each.status == "moving" or (each.status == "waiting" and not each.awaits_room) for each in members)
 
 
 def _list_unfinished(members: Sequence[Member]) -> list[str]:
@@ -126,34 +133,56 @@ def _follow(api: ApiContext, run: BatchRun, now: _Situation, member: Member) -> 
     if server is None or migration is None:
         return replace(member, status="gone", reason=None)
     if migration.status in ("done", "completed") and server.vm_state != states.ERROR:
-        remark = "It is stopped, because it was not running." if member.stopped else None
-        return replace(member, status="moved", destination=migration.dest_compute, reason=remark)
-    reason = batch_steps.get_failure_reason(api, run, migration)
-    is_final = member.attempts >= MAX_ATTEMPTS and server.host == now.batch.host
-    failed = replace(member, destination=None, reason=reason, busy_since=clock.utcnow())
-    return replace(failed, status="stays" if is_final else "waiting")
+        remarks = ["It is stopped, because it was not running."] if member.stopped else []
+        remarks += [protection.PROTECTION_LOST] if member.loses_protection else []
+        moved = replace(member, status="moved", destination=migration.dest_compute, busy_since=None)
+        return replace(moved, reason=" ".join(remarks) or None)
+    return _record_failure(member, server, migration.dest_compute, batch_steps.get_failure_reason(api, run, migration))
+
+
+def _record_failure(member: Member, server: Server, host: str | None, reason: str) -> Member:
+    """Return the record of a server whose evacuation has failed. A lack of room or files does not use up an attempt."""
+    member = replace(member, status="waiting", destination=None, reason=reason, busy_since=clock.utcnow())
+    if server.host == member.source:
+        member = replace(member, loses_protection=False)
+    if host and LACKS_FILES in reason:
+        return replace(member, refused_by=(*member.refused_by, host), attempts=member.attempts - 1)
+    if host and host not in member.failed_on:
+        member = replace(member, failed_on=(*member.failed_on, host))
+    if reason.startswith(batch_steps.NO_HOST):
+        return replace(member, awaits_room=True, attempts=member.attempts - 1)
+    is_final = member.attempts >= MAX_ATTEMPTS and server.host == member.source
+    return replace(member, status="stays") if is_final else member
 
 
 def _check(api: ApiContext, run: BatchRun, now: _Situation, member: Member) -> Member:
-    """Return the updated record of a waiting server. It can be evacuated if it is still waiting, without a reason."""
-    server = now.servers.get(member.server)
+    """Return the updated record of a waiting server."""
+    server, checked = now.servers.get(member.server), replace(member, awaits_room=False)
     if server is None:
-        return replace(member, status="gone", reason=None)
+        return replace(checked, status="gone", reason=None)
     if server.host != now.batch.host:
-        return _check_departed(api, run, member, server)
-    member = replace(member, priority=plan.build_member(api, server).priority)  # its policy may have changed
-    if (runs := protection.get_requested_power(server)) is not None:
-        member = replace(member, stopped=not runs)
-    if server.uuid in now.evacuations:
-        return batch_steps.mark_busy(member, "It is being evacuated already.")
-    if server.task_state in _NOT_CANCELLED or (server.task_state and server.launched_at is None):
-        return batch_steps.mark_busy(member, f"Its task_state is {server.task_state}.")
+        return _check_departed(api, run, checked, server)
+    fresh = plan.build_member(api, server)  # its policy may have changed, and its user may have stopped it
+    is_known = server.vm_state != states.ERROR or protection.get_requested_power(server) is not None
+    checked = replace(checked, priority=fresh.priority, stopped=fresh.stopped if is_known else member.stopped)
+    if task := _find_task(now, server):
+        return batch_steps.mark_busy(checked, task)
     if not now.forced_down:
-        return replace(member, status="stays", reason="Its host is no longer forced down.")
-    if _awaits_retry(api, member):
-        return member
-    reason = protection.find_obstacle(api, api.cells.database(run.database), server, shared_storage=now.shared_storage)
-    return replace(member, status="stays" if reason else "waiting", reason=reason, busy_since=None)
+        return replace(checked, status="stays", reason="Its host is no longer forced down.")
+    if reason := protection.find_obstacle(
+        api, api.cells.database(run.database), server, shared_storage=now.shared_storage
+    ):
+        return replace(checked, status="stays", reason=reason, busy_since=None)
+    return replace(checked, awaits_room=member.awaits_room)
+
+
+def _find_task(now: _Situation, server: Server) -> str | None:
+    """Return the task of a server that its recovery must wait for."""
+    if server.uuid in now.evacuations:
+        return "It is being evacuated already."
+    if server.task_state in plan.NOT_CANCELLED or (server.task_state and server.launched_at is None):
+        return f"Its task_state is {server.task_state}."
+    return None
 
 
 def _check_departed(api: ApiContext, run: BatchRun, member: Member, server: Server) -> Member:
@@ -172,26 +201,83 @@ def _check_departed(api: ApiContext, run: BatchRun, member: Member, server: Serv
 
 
 def _awaits_retry(api: ApiContext, member: Member) -> bool:
-    failed_at = member.busy_since if member.attempts else None
+    failed_at = member.busy_since if member.attempts or member.failed_on else None
     return failed_at is not None and clock.age(failed_at) < api.settings.recovery_retry_interval
 
 
-def _select(api: ApiContext, now: _Situation, members: Sequence[Member]) -> list[Member]:
-    """Return the servers to evacuate now. None starts before those of a higher priority have claimed their hosts."""
+def _select(api: ApiContext, run: BatchRun, now: _Situation, members: list[Member]) -> _Starts:
+    """Return the servers to evacuate or reboot now, and update the records of the waiting ones from a new plan."""
     moving = [member for member in members if member.status == "moving"]
-    ready = [member for member in members if member.status == "waiting" and member.reason is None]
-    unplaced = [*ready, *(member for member in moving if member.destination is None)]
-    highest = max((member.priority or 0 for member in unplaced), default=0)
-    room = min(now.batch.parallel - len(moving), api.settings.max_evacuations - len(now.evacuations))
-    is_running = now.batch.status == "running"
-    return [member for member in ready if (member.priority or 0) == highest][: max(0, room) if is_running else 0]
+    slots = min(now.batch.parallel - len(moving), api.settings.max_evacuations - len(now.evacuations))
+    waiting = [(member, now.servers[member.server]) for member in members if member.status == "waiting"]
+    ready = {
+        server.uuid: (server, Move())
+        for member, server in waiting
+        if server.host != member.source and not member.reason
+    }
+    needing = {one.uuid: one for _, one in waiting if one.host == now.batch.host and not _find_task(now, one)}
+    first = min((get_rank(member) for member in moving if _has_precedence(api, member, None)), default=None)
+    is_due = any(
+        member.server in needing
+        and (first is None or get_rank(member) <= first)
+        and not (member.awaits_room and moving)
+        for member in members
+    )
+    if slots > 0 and is_due:
+        planned = plan.make(api, run.ctx, run.database, now.batch.host, members, needing)
+        members[:] = [_apply(api, each, planned.choices.get(each.server)) for each in members]
+        for member, host in _list_next(api, members, planned):
+            server = needing[member.server]
+            ready[server.uuid] = server, _build_move(api, run, server, member, host, planned.fenced)
+    return dict(list(ready.items())[: max(0, slots)])
 
 
-def _prepare(api: ApiContext, run: BatchRun, server: Server, member: Member) -> tuple[Server, Move]:
-    """Return a server with the parameters of its evacuation. A host without its disks refuses it, if it needs them."""
-    needs_files = protection.needs_its_files(api.settings, api.cells.database(run.database), server)
-    image = find_shelved_image(api, server)
-    return server, Move(ids.new_uuid(), stopped=member.stopped, root_image=image, on_shared_storage=needs_files or None)
+def _apply(api: ApiContext, member: Member, choice: Choice | None) -> Member:
+    """Return a server's record with the result of a plan."""
+    if choice is None:
+        return member
+    if choice.spec is None:
+        return replace(member, status="stays", reason=choice.reason, awaits_room=False)
+    if choice.host is None:
+        return replace(member, reason=choice.reason, awaits_room=True, loses_protection=False)
+    member = replace(member, group=choice.group, loses_protection=choice.loses_protection)
+    return member if _is_delayed(api, member, choice.host) else replace(member, reason=None, awaits_room=False)
+
+
+def _is_delayed(api: ApiContext, member: Member, host: str) -> bool:
+    """Return whether a server waits for `retry_interval`. Another host than those that have failed is tried at once."""
+    return (host in member.failed_on or len(member.failed_on) >= MAX_ATTEMPTS) and _awaits_retry(api, member)
+
+
+def _has_precedence(api: ApiContext, member: Member, choice: Choice | None) -> bool:
+    """Return whether less important servers wait for this one: it is being evacuated, or is about to be."""
+    if member.status == "moving":
+        return member.busy_since is None or clock.age(member.busy_since) < _PRECEDENCE_S
+    host = choice.host if choice and member.status == "waiting" and not member.awaits_room else None
+    return host is not None and not _is_delayed(api, member, host)
+
+
+def _list_next(api: ApiContext, members: Sequence[Member], planned: plan.Plan) -> list[tuple[Member, str]]:
+    """Return the servers that may start now, with their destinations."""
+    choices = planned.choices
+    ahead = [each for each in (*members, *planned.rivals) if _has_precedence(api, each, choices.get(each.server))]
+    first, own = min(map(get_rank, ahead), default=None), {member.server for member in members}
+    starting = (each for each in ahead if each.server in own and each.status == "waiting" and get_rank(each) == first)
+    return [(member, choices[member.server].host or "") for member in starting]
+
+
+def _build_move(
+    api: ApiContext, run: BatchRun, server: Server, member: Member, host: str, fenced: tuple[str, ...]
+) -> Move:
+    """Return the parameters of a server's evacuation. A host without its disks refuses it, if it needs them."""
+    return Move(
+        ids.new_uuid(),
+        host,
+        stopped=member.stopped,
+        root_image=find_shelved_image(api, server),
+        on_shared_storage=protection.needs_its_files(api.settings, api.cells.database(run.database), server) or None,
+        failed_hosts=fenced if member.group else (),
+    )
 
 
 def _store(
@@ -224,7 +310,8 @@ def _start(
     migration_setup.add_record(connection, ctx, locked, move, "evacuation", "accepted")
     child = accept_action(connection, api, ctx, run.database, locked, protection.ACTION, move)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))
-    return replace(member, status="moving", way=plan.WAY, migration=move.migration, attempts=member.attempts + 1)
+    member = replace(member, status="moving", way=plan.WAY, migration=move.migration, destination=move.to_host)
+    return replace(member, attempts=member.attempts + 1, busy_since=clock.utcnow())
 
 
 def on_end(api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
@@ -236,7 +323,9 @@ def on_end(api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Wr
         recovery = latest and host_recoveries.lock(connection, latest.uuid)  # before the batch, as an order does
         end_batch(connection)
         if recovery is not None and recovery.batch == run.subject:
-            transitions.set_status(connection, api, recovery, *_summarize(move_batches.read(connection, run.subject)))
+            batch = move_batches.read(connection, run.subject)
+            leftovers.mark_down(connection, host, batch.servers)
+            transitions.set_status(connection, api, recovery, *_summarize(batch))
 
     return write
 
@@ -248,4 +337,6 @@ def _summarize(batch: Batch) -> tuple[str, str]:
     protected = sum(member.priority is not None for member in left)
     status = "cancelled" if batch.status == "cancelled" else "done"
     reason = f"Servers evacuated: {moved}. Not recovered: {protected} protected, {len(left) - protected} unprotected."
+    if waiting := sum(member.awaits_room for member in left):
+        reason += f" Waiting for room: {waiting}."
     return "incomplete" if batch.status == "failed" or (protected and status == "done") else status, reason

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
 
-from kilonova.bus.calls import SelectDestinations, select_destinations
+from kilonova.bus.calls import Destinations, SelectDestinations, select_destinations
 from kilonova.cells import group_hosts
 from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.ha import protection
 from kilonova.compute.servers import migration_setup
 from kilonova.compute.servers.network.port_binding import Vif, change_vifs, with_resources
 from kilonova.core import json
@@ -19,8 +22,8 @@ from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.port_resources import get_allocated, with_allocation
-from kilonova.core.scheduling.request_spec import FlavorSpec
-from kilonova.core.server import ServerExtra
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.server import Server, ServerExtra
 from kilonova.core.server_location import Location
 from kilonova.db.queries import build_requests, servers, shares
 from kilonova.sql.connection import Connection
@@ -85,7 +88,7 @@ def schedule(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     if run.epoch > 1 or run.tries:  # an earlier call may have reserved a host in the group
         set_group_hosts(api, run.state.group, server.uuid, source.host)
     try:
-        response = api.bus.call(select_destinations, SelectDestinations(spec, (server.uuid,)), ctx=run.ctx)
+        response = _select_destinations(api, run, server, spec)
     except NoValidHost as error:
         if (wait := late_heartbeats.wait_for_hosts(run, error)) is None:
             raise
@@ -93,6 +96,17 @@ def schedule(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     except ConsumerConflict as error:
         raise DuplicateClaim(reason=error.text) from error
     return Done(MoveState(selections=response.selections[0], interfaces=spec.requested_networks))
+
+
+def _select_destinations(api: ApiContext, run: MoveRun, server: Server, spec: RequestSpec) -> Destinations:
+    def select(others: Iterable[str]) -> Destinations:
+        narrowed = msgspec.structs.replace(spec, ignore_hosts=(*spec.ignore_hosts, *sorted(others)))
+        return api.bus.call(select_destinations, SelectDestinations(narrowed, (server.uuid,)), ctx=run.ctx)
+
+    if run.params.keeps_protection and (others := protection.list_unprotecting_hosts(api, run.database, server)):
+        with suppress(NoValidHost):
+            return select(others)
+    return select(())
 
 
 def unschedule(api: ApiContext, run: MoveRun) -> None:
@@ -113,7 +127,7 @@ def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
         set_group_hosts(api, group, run.subject, get_source(run).host)
     try:
         if group is not None:
-            group_hosts.reserve(api.cells, group, {run.subject: selection.host})
+            group_hosts.reserve(api.cells, group, {run.subject: selection.host}, run.params.failed_hosts)
         if run.attempt > 1:
             allocations.assign(api, get_server(api, run), {run.subject: _build_destination(run).allocations})
     except HostRefused as error:

@@ -1,5 +1,6 @@
 """The evacuation of a fenced host: priorities, limits, servers in a task, lost disks, and the host's return."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from kilonova.compute.ha import modes, recoveries
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import Context
+from kilonova.db import cell_schema
 from kilonova.db.queries import host_recoveries, migrations
 from kilonova.virt.driver import GuestFailed
 from kilonova.workflows.moves.recovery import MAX_ATTEMPTS
@@ -47,10 +49,10 @@ def test_the_highest_priority_gets_the_last_room_and_the_others_are_named(cloud)
     progress = get_progress(cloud)
     assert (progress.recovery.status, describe(cloud, (high, low))) == (
         "incomplete",
-        [("active", True), ("error", False)],
+        [("active", True), ("active", False)],
     )
     left = progress.servers[1]
-    assert (left.server, left.status, left.attempts, left.reason[:13]) == (low, "stays", MAX_ATTEMPTS, "No valid host")
+    assert (left.server, left.awaits_room, left.attempts, left.reason[:13]) == (low, True, 0, "No valid host")
 
 
 @pytest.mark.parametrize("limit", ["max_evacuations_per_host", "max_evacuations"])
@@ -154,7 +156,8 @@ def test_a_repeated_recovery_remembers_which_servers_were_running(cloud):
     cloud.bad_hosts = set(cloud.driver.hosts())
     recover(cloud)
     cloud.run()
-    assert describe(cloud, servers) == [("error", False)] * 2
+    assert describe(cloud, servers) == [("active", False), ("rescued", False)]
+    assert [member.attempts for member in get_progress(cloud).servers] == [MAX_ATTEMPTS] * 2
     cloud.bad_hosts = set()
     repeat(cloud)
     assert describe(cloud, (running, rescued)) == [("active", True), ("stopped", True)]
@@ -180,3 +183,15 @@ def test_a_host_cannot_be_confirmed_off_before_its_first_check(cloud):
         host_recoveries.add(connection, host_recoveries.Recovery("r", HOST, seen, epoch, "suspected", events))
     with pytest.raises(recoveries.RecoveryConflict, match="not been checked"):
         recoveries.give_order(cloud.api, cloud.context, HOST, "confirm-off")
+
+
+def test_a_batch_of_an_earlier_release_recovers_the_server_that_its_failed_attempt_has_left_in_error(cloud):
+    (server,) = on_host(cloud, networks="none", metadata=REBUILD)
+    recover(cloud)
+    stored = {"server": server, "name": "s", "status": "waiting", "way": "evacuation", "source": HOST, "attempts": 2}
+    stored |= {"reason": "No valid host was found.", "busy_since": "2020-01-01T00:00:00", "priority": 50}
+    with cloud.files["cell1"].write() as connection:
+        connection.execute(cell_schema.move_batches.update().values(servers=json.dumps([stored])))
+        connection.execute(cell_schema.instances.update().values(vm_state="error"))
+    cloud.run()
+    assert (get_progress(cloud).recovery.status, describe(cloud, [server])) == ("done", [("active", True)])

@@ -28,7 +28,7 @@ export function Batch({ title, batch: { status, servers }, path, name, onChange 
   }
   const button = (order, label) => html`<button onClick=${() => task.run(() => send(order))}>${label}</button>`;
   const { tone, text } = STATUSES[status];
-  const incomplete = status === "done" && servers.some((server) => server.status === "stays");
+  const incomplete = status === "done" && servers.some((server) => server.status === "stays" || server.harmed_by);
   return html`
     <section class="stack part" aria-label=${title}>
       <div class="row spread">
