@@ -187,7 +187,8 @@ class AmqpBus:
         self._nodes = node_failover.install(self._transport, self._retries)
         self._node_timeout = amqp_timeouts.get_timeout(options.oslo_messaging_rabbit.heartbeat_timeout_threshold)
         self._node_check = PeriodicTasks([Task("broker-check", self._node_timeout / 4, self._check_node)], log_failure)
-        self._checks_node, self._failed_at, self._trial = False, self._nodes.confirmed_at, threading.Lock()
+        self._checks_node = False
+        self._failures: dict[tuple[str, str], tuple[float, threading.Lock]] = {}  # see `_fail_fast`
         transient_queues.disable_fanout(self._transport)
         library_shortcuts.poll_less_often()
         self._missing_options = _list_missing_durability_options(options.oslo_messaging_rabbit)
@@ -218,7 +219,7 @@ class AmqpBus:
     def ping(self) -> None:
         """Return once a message to this process has passed through the broker. Waits and raises like `cast`."""
         try:
-            with self._fail_fast():
+            with self._fail_fast((_PROBE_TOPIC, "")):
                 library_shortcuts.send_to_self(self._transport, self._node_timeout, self._retries)
         except _BROKER_ERRORS as error:
             raise BrokerUnavailable from error
@@ -255,7 +256,7 @@ class AmqpBus:
         )
         with start_rpc_span(row, ctx, "CLIENT"):
             data = codec.encode_request(row, request, ctx).decode()
-            with _translate_errors(row, to), self._fail_fast():
+            with _translate_errors(row, to), self._fail_fast((row.topic, to)):
                 reply: str = client.call({}, _METHOD, message=data)
             return cast(Rep, codec.decode_reply(row, reply.encode()))
 
@@ -268,7 +269,7 @@ class AmqpBus:
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         ctx = ctx or current()
-        with start_rpc_span(row, ctx, "PRODUCER"), _translate_errors(row, to), self._fail_fast():
+        with start_rpc_span(row, ctx, "PRODUCER"), _translate_errors(row, to), self._fail_fast((row.topic, to)):
             data = codec.encode_request(row, request, ctx).decode()
             client = self._client.prepare(topic=row.topic, server=to or None, retry=self._retries)
             client.cast({}, _METHOD, message=data)
@@ -325,21 +326,21 @@ class AmqpBus:
                 library_shortcuts.send_to_self(self._transport, self._node_timeout, None)
 
     @contextmanager
-    def _fail_fast(self) -> Iterator[None]:
-        """After a failed send for an API client, let one at a time wait for the broker, until it confirms one."""
-        is_failing = self._retries is not None and self._failed_at > self._nodes.confirmed_at
-        if is_failing and not self._trial.acquire(timeout=_TRIAL_WAIT):
-            if self._failed_at > self._nodes.confirmed_at:
-                raise BrokerUnavailable
-            is_failing = False
+    def _fail_fast(self, queue: tuple[str, str]) -> Iterator[None]:
+        """After a failed send for an API client, let one at a time wait for that queue, until any send succeeds."""
+        failed_at, trial = self._failures.get(queue) or (self._nodes.confirmed_at, threading.Lock())
+        is_trial = failed_at > self._nodes.confirmed_at and trial.acquire(timeout=_TRIAL_WAIT)
+        if not is_trial and failed_at > self._nodes.confirmed_at:
+            raise BrokerUnavailable
         try:
             yield
         except (messaging.MessageDeliveryFailure, KombuError):
-            self._failed_at = clock.monotonic()
+            if self._retries is not None:
+                self._failures[queue] = clock.monotonic(), trial
             raise
         finally:
-            if is_failing:
-                self._trial.release()
+            if is_trial:
+                trial.release()
 
     @contextmanager
     def _translate_rejections(self) -> Iterator[None]:

@@ -125,8 +125,10 @@ def test_a_client_gets_an_error_from_a_broker_that_confirms_nothing(cluster, mon
     monkeypatch.setattr(node_failover, "CONNECT_TIMEOUT", 0.1)
     nodes.relays[0].only = HEARTBEAT_FRAME
     assert check.probe() == "unreachable"
-    with bus._trial, pytest.raises(BrokerUnavailable):  # while another request tries
-        bus.cast(calls.hosts_changed, calls.HostsChanged())
+    ((_, trial),) = bus._failures.values()
+    with trial, monkeypatch.context() as patch:  # while another request tries
+        patch.delattr(amqp.library_shortcuts, "send_to_self")
+        assert check.probe() == "unreachable"
     nodes.relays[0].only = None
     wait_until(lambda: check.probe() == "ok")
 
