@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol, Self
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urljoin
 
 from kilonova.core import context, json
 from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError, NotFound, OverQuota, TryAgain, Unavailable
@@ -280,6 +280,13 @@ class RestClient:
         """Send a GET request and return the decoded body. Takes the options of `call` and raises its errors."""
         body: Doc = self.call("GET", path, **options)
         return body
+
+    def read_readiness(self) -> Any:
+        """Return the decoded body of /readyz at the root of a Kilonova service's endpoint. Raises RemoteUnavailable."""
+        try:
+            return Response(*self._transport.send("GET", urljoin(self.url(""), "readyz"), {}, None)).json()
+        except TransportError as error:
+            raise RemoteUnavailable(service=self.service, reason=str(error)) from error
 
     def expect(self, response: Response, errors: Errors | None = None, **details: Any) -> Any:
         """Check a response's status and return its decoded body, or None if empty.

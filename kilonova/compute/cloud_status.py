@@ -19,18 +19,19 @@ from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.ha.transitions import NEEDS_OPERATOR
 from kilonova.core import clock, host_faults, liveness
 from kilonova.core.releases import OLDEST_AGENT_RELEASE
-from kilonova.db.queries import cloud_overview, cloud_status, host_recoveries, services
+from kilonova.db.queries import cloud_overview, cloud_status, failed_checks, host_recoveries, services
 from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.services import Service
 from kilonova.db.queries.workflows import journal
 from kilonova.sql.connection import Connection
+from kilonova.sql.error_kinds import is_unreachable
 
 Doc = dict[str, Any]
 WaitingWorkflow = cloud_status.WaitingWorkflow
 DescribeWait = Callable[[WaitingWorkflow], Doc]
 
-_SECTIONS: Final = ("cells", "services", "agents", "hosts", "recoveries", "workflows")
+_SECTIONS: Final = ("cells", "services", "processes", "agents", "hosts", "recoveries", "workflows")
 MAX_HOSTS: Final = 1000  # per cell
 MAX_WORKFLOWS: Final = 100  # per database
 
@@ -52,6 +53,7 @@ class _Reader:
         return {
             "cells": [{"name": self.cell, "reachable": True, "conductors": conductors, "waiting_workflows": count}],
             "workflows": [self._format_workflow(row) for row in waiting],
+            "processes": [row._asdict() for row in failed_checks.list_current(connection)] if name == API else [],
             **({} if name in (API, CELL0) else self._read_services(connection)),
         }
 
@@ -143,6 +145,19 @@ def read(api: ApiContext, describe_wait: DescribeWait) -> Doc:
             sections[section] += entries
     own = {"release": __version__, "service_version": liveness.SERVICE_VERSION}
     return {"api": own | {"oldest_agent_release": OLDEST_AGENT_RELEASE}, **sections}
+
+
+def lacks_lease(api: ApiContext, name: str, conductor: str) -> bool:
+    """Return whether a database is reachable, and a conductor has no valid lease there. name: `api`, or a cell's."""
+    try:
+        with api.cells.database(name).read() as connection:
+            return conductor not in cloud_status.list_conductors(
+                connection, journal.API if name == API else journal.CELL
+            )
+    except Exception as error:
+        if not is_unreachable(error):
+            raise
+        return False
 
 
 def get_database_label(cells: Cells, name: str) -> str:

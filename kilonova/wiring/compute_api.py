@@ -25,6 +25,7 @@ from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
 from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
 from kilonova.wiring.read_only import while_copy
+from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import RegionConnections, open_region
 from kilonova.wiring.webui import add_web_ui_with_keystone
 from kilonova.wiring.www_authenticate import get_auth_uri
@@ -83,4 +84,5 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> Monito
     apps = {"compute": while_copy(compute, shared.cells.api), "scheduler": while_copy(scheduler, shared.cells.api)}
     apis = with_request_log(mount_apps(apps, lambda: True, otherwise=apps["compute"]))
     monitor = Monitor(conf, "api", meters, partial(shared.list_checks, cell0=True))
+    add_reports(monitor, conf, shared.cells.api)
     return monitor.wrap(add_web_ui_with_keystone(apis, apps, conf, shared.clients))

@@ -9,11 +9,12 @@ from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import API, CELL0
 from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cloud_status import get_database_label
+from kilonova.compute.cloud_status import get_database_label, lacks_lease
 from kilonova.conductor import adoption, cloud_metrics
 from kilonova.conductor.broker_outage import BrokerOutageMonitor
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
+from kilonova.core.readiness import OK, Check
 from kilonova.db.queries import cell_mappings, takeover
 from kilonova.db.schema_sync import require_cell
 from kilonova.sql import denormalized_table_checks
@@ -23,6 +24,7 @@ from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.metrics import create_conductor_meters
 from kilonova.wiring.monitoring import Monitor
 from kilonova.wiring.process_components import Cloud, Part, create_process
+from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
 from kilonova.wiring.service_roles import RoleCheck
 
@@ -64,7 +66,8 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         conductor.parts.append(create_host_monitor(conf, api, cell, meters))
         if grace_period := conf.broker_outage_grace_period:
             parts.append(BrokerOutageMonitor(database, api.bus, api.settings.service_down_time, grace_period).periodic)
-    return create_process(parts + conductor.parts, shared.databases, monitor=_create_monitor(conf, shared, api, meters))
+    monitor = _create_monitor(conf, shared, api, meters, conductor_name)
+    return create_process(parts + conductor.parts, shared.databases, monitor=monitor)
 
 
 def _build_name(conf: Any, shared: RegionConnections, instance: int) -> str:
@@ -74,17 +77,24 @@ def _build_name(conf: Any, shared: RegionConnections, instance: int) -> str:
     return host if instance == 1 else f"{host}:{instance}"
 
 
-def _create_monitor(conf: Any, shared: RegionConnections, api: ApiContext, meters: Meters) -> Monitor:
+def _create_monitor(conf: Any, shared: RegionConnections, api: ApiContext, meters: Meters, own_name: str) -> Monitor:
     """Create the monitor of a conductor, which needs its broker, the API database and the databases of its journals."""
     checks = [
         build_database_check(get_database_label(api.cells, name), api.cells.database(name))
         for name in dict.fromkeys((API, *api.databases()))
     ]
     checks.append(build_broker_check(shared.own_bus))
+    checks.append(Check("workflows", partial(probe_leases, api, own_name)))
     monitor = Monitor(conf, "conductor", meters, lambda: checks)
     for name in api.databases():
         monitor.add_collector(partial(cloud_metrics.collect, api, name))
-    return monitor
+    return add_reports(monitor, conf, api.cells.api)
+
+
+def probe_leases(api: ApiContext, own_name: str) -> str:
+    """Return OK if a conductor renews its leases, without which it runs no workflow, and otherwise the cause."""
+    expired = [get_database_label(api.cells, name) for name in api.databases() if lacks_lease(api, name, own_name)]
+    return f"no lease in {', '.join(expired)}" if expired else OK
 
 
 def _list_region_journals(shared: RegionConnections) -> list[str]:

@@ -19,6 +19,7 @@ from kilonova.wiring.broker import build_broker_check
 from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.process_components import Cloud, Part, mount_apps
+from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import open_local_cell, open_region
 
 ALL_IN_ONE_PATH = "/console"
@@ -44,6 +45,8 @@ def create_consoleproxy_service(conf: Any, host: str, port: int) -> Cloud:
     monitor = Monitor(
         conf, "consoleproxy", create_meters(conf), (lambda: local_checks) if local else shared.list_checks
     )
+    if not local:
+        add_reports(monitor, conf, shared.cells.api)
     server = HttpServer(monitor.wrap(mount_apps({}, lambda: True)), host, port, settings, mounted={"": proxy})
     return Cloud(
         build_server_url(conf, host, port),

@@ -17,6 +17,7 @@ from kilonova.metadata.app import MetadataApp
 from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
 from kilonova.wiring.process_components import Cloud, Part, mount_apps
 from kilonova.wiring.read_only import while_copy
+from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import RegionConnections, open_region
 
 LOG = logging.getLogger(__name__)
@@ -55,4 +56,5 @@ def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> M
     )
     app = while_copy(app, shared.cells.api)
     monitor = Monitor(conf, "metadata", meters, partial(shared.list_checks, broker=False))
+    add_reports(monitor, conf, shared.cells.api)
     return monitor.wrap(mount_apps({"metadata": app}, lambda: True, otherwise=app), for_guests=True)

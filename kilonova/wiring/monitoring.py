@@ -9,6 +9,7 @@ from typing import Any, Final
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.groups.http_server import build_server_url
 from kilonova.core import process_metrics
+from kilonova.core.concurrency import periodic, pool
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.metrics import Meters, Metric, Sample
 from kilonova.core.readiness import OK, Check, Readiness, ReadinessReport
@@ -25,6 +26,8 @@ STARTING: Final = "starting"
 STOPPING: Final = "stopping"
 _UNAVAILABLE: Final = "503 Service Unavailable"
 _MAX_PORT: Final = 65535
+_ESSENTIAL_POOLS: Final = {"rpc", "workflow"}  # those of an agent's commands may be busy for hours
+_POOL_STUCK_AFTER: Final = 120.0  # seconds
 
 
 def create_meters(conf: Any, *tables: Iterable[Metric]) -> Meters:
@@ -46,6 +49,16 @@ def get_ports(conf: Any) -> dict[str, int]:
     return {process: port for process, port in ports.items() if port is not None}
 
 
+def _list_thread_checks() -> list[Check]:
+    """Return a check that fails while periodic tasks or thread pools are stuck, and none otherwise."""
+    return [Check("threads", _probe_threads)] if _probe_threads() != OK else []
+
+
+def _probe_threads() -> str:
+    stuck = [*periodic.list_stuck(), *sorted(pool.list_stuck(_POOL_STUCK_AFTER) & _ESSENTIAL_POOLS)]
+    return f"stuck: {', '.join(stuck)}" if stuck else OK
+
+
 class Monitor:
     """The health and the metrics of a process: a component, and the WSGI application of its monitoring port.
 
@@ -53,14 +66,16 @@ class Monitor:
 
     process: the name of the process's command, such as `api`.
     waiting: why the process is not ready whatever its checks say; None between `start` and `stop`.
+    companions: further tasks that start and stop with the monitor.
     """
 
     def __init__(
         self, conf: Any, process: str, meters: Meters, list_checks: Callable[[], Iterable[Check]] = tuple
     ) -> None:
-        self._process, self._meters = process, meters
+        self.process, self._meters = process, meters
         self._has_port = process in get_ports(conf)
-        self._readiness = Readiness(list_checks)
+        self.readiness = Readiness(lambda: [*list_checks(), *_list_thread_checks()])
+        self.companions: list[PeriodicTasks] = []
         self._collected: dict[Callable[[], Iterable[Sample]], tuple[Sample, ...]] = {}
         self._periodic = PeriodicTasks([Task("monitor", conf.prometheus.refresh_interval, self.refresh)], log_failure)
         self.waiting: str | None = STARTING
@@ -76,15 +91,18 @@ class Monitor:
         self.waiting = None
         if self._meters.on and self._serves_metrics:
             self._periodic.start()
+        for tasks in self.companions:
+            tasks.start()
 
     def stop(self) -> None:
         """Report the process as stopping, and wait briefly for a running update."""
         self.waiting = STOPPING
-        self._periodic.stop(5.0)
+        for tasks in (self._periodic, *self.companions):
+            tasks.stop(5.0)
 
     def refresh(self) -> None:
         """Run the readiness checks and the collectors now."""
-        self._readiness.run()
+        self.readiness.run()
         for collect in self._collected:
             try:
                 self._collected[collect] = tuple(collect())
@@ -114,7 +132,7 @@ class Monitor:
             return send_json(start_response, _UNAVAILABLE, {"status": "starting or stopping"})
         if path == monitoring_paths.READINESS:
             waiting = self.waiting
-            report = self._readiness.run() if waiting is None else ReadinessReport(False, {"process": waiting})
+            report = self.readiness.run() if waiting is None else ReadinessReport(False, {"process": waiting})
             return send_readiness(start_response, report, details=details)
         if path == monitoring_paths.METRICS and self._meters.on:
             return self._meters(environ, start_response)
@@ -122,13 +140,13 @@ class Monitor:
         return send_json(start_response, "404 Not Found", {"error": error})
 
     def _iter_samples(self) -> Iterator[Sample]:
-        yield process_metrics.get_build_info(self._process)
+        yield process_metrics.get_build_info(self.process)
         if self.waiting is not None:
-            yield process_metrics.READY, 0, self._process
-        elif (report := self._readiness.latest) is not None:
-            yield process_metrics.READY, report.ready, self._process
+            yield process_metrics.READY, 0, self.process
+        elif (report := self.readiness.latest) is not None:
+            yield process_metrics.READY, report.ready, self.process
             for name, result in report.results.items():
-                yield process_metrics.DEPENDENCY_UP, result == OK, self._process, name
+                yield process_metrics.DEPENDENCY_UP, result == OK, self.process, name
         for samples in self._collected.values():
             yield from samples
 

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import Any, Final, Protocol
 
 from kilonova.cells.host_discovery import HostDiscovery
 from kilonova.clients.auth import CredentialsUnusable, is_credentials_rejected
-from kilonova.clients.rest import Doc, RemoteForbidden, RemoteUnavailable
+from kilonova.clients.rest import Doc, RemoteForbidden, RemoteUnauthorized, RemoteUnavailable
 from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
 from kilonova.conf import database_urls
 from kilonova.core import liveness
 from kilonova.core.errors import KilonovaError
+from kilonova.core.readiness import OK, UNREACHABLE, Check
 from kilonova.db.queries import takeover
 from kilonova.db.schema_sync import require_cell
 from kilonova.scheduler import metrics
 from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.process_components import Cloud, Part, create_process
+from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import open_region
 from kilonova.wiring.scheduler_assembly import create_scheduler
 
@@ -46,6 +49,16 @@ def check_placement(placement: Placement) -> None:
         _warn(error)
     except KilonovaError as error:
         _warn(error)
+
+
+def probe_placement(placement: Placement) -> str:
+    """Return OK if Placement responds to the scheduler, and otherwise the cause."""
+    try:
+        placement.list_providers(uuid=_UNKNOWN_PROVIDER)
+    except KilonovaError as error:
+        _warn(error)
+        return "access denied" if isinstance(error, RemoteForbidden | RemoteUnauthorized) else UNREACHABLE
+    return OK
 
 
 def _warn(error: KilonovaError) -> None:
@@ -82,6 +95,6 @@ def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
         parts.append(
             HostDiscovery(shared.cells, opener, scheduler_name, interval=interval, down_time=down_time).periodic
         )
-    return create_process(
-        parts, shared.databases, scheduling.reload, Monitor(conf, "scheduler", meters, shared.list_checks)
-    )
+    placement = Check("placement", partial(probe_placement, shared.clients.placement))
+    monitor = Monitor(conf, "scheduler", meters, lambda: [*shared.list_checks(), placement])
+    return create_process(parts, shared.databases, scheduling.reload, add_reports(monitor, conf, shared.cells.api))

@@ -205,6 +205,8 @@ def test_processes_that_need_the_broker_are_alive_and_not_ready_while_it_hangs(s
     site.broker.cut()
     try:
         site.wait_until_not_ready("broker", "api", "scheduler", "conductor", "consoleproxy")
+        problems = site.wait_for_problem("kilonova scheduler on control")["processes"]
+        assert all(list(row["checks"]) == ["broker"] for row in problems), problems
         assert len(site.wait_for_problem("Findings of reconcilers may be missing", "2")["services"]) == 3
         assert fetch(site.ports["metadata"], "/readyz")[0] == 200
     finally:

@@ -23,7 +23,7 @@ from kilonova.cmd.support import (
     table_output,
 )
 from kilonova.cmd.support.cloud_process import CloudProcess, read_state
-from kilonova.core.errors import KilonovaError
+from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.core.escaping import to_printable
 
 _LISTS = ("forwards", "problems")
@@ -60,7 +60,12 @@ def _parse_seconds(text: str) -> float:
 
 def _show_deployment(arguments: argparse.Namespace) -> int:
     client = api_clients.create_scheduler_client(arguments)
-    status = api_clients.call(client, "GET", "/status")["status"]
+    try:
+        status = api_clients.call(client, "GET", "/status")["status"]
+    except TryAgain:
+        if causes := _read_failed_checks(client):
+            print(to_printable(f"kilonova api is not ready: {causes}."), file=sys.stderr)
+        raise
     timeout = _FINDINGS_TIMEOUT if arguments.findings_timeout is None else arguments.findings_timeout
     if not timeout:
         status |= {"findings": None, "findings_error": None}
@@ -71,6 +76,13 @@ def _show_deployment(arguments: argparse.Namespace) -> int:
     status |= {"notes": deployment_status.list_notes(status), "problems": deployment_status.list_problems(status)}
     table_output.show_document(status, arguments.format, deployment_status.print_tables)
     return _EXIT_PROBLEMS if status["problems"] else 0
+
+
+def _read_failed_checks(client: Any) -> str:
+    """Return the failed readiness checks of an API that gives no status. Empty if it does not tell them."""
+    with suppress(KilonovaError, TypeError, KeyError, AttributeError):  # a proxy may respond in its place
+        return deployment_status.format_checks(client.read_readiness()["checks"])
+    return ""
 
 
 def _show_state_dir(arguments: argparse.Namespace) -> int:

@@ -52,6 +52,17 @@ def _find_service_problems(status: Doc) -> Iterator[str]:
         yield "No scheduler is up."
 
 
+def _find_process_problems(status: Doc) -> Iterator[str]:
+    for row in status.get("processes", ()):  # missing in earlier releases
+        state = "works only in part" if row["ready"] else "is not ready"
+        yield f"kilonova {row['process']} on {row['host']} (pid {row['pid']}) {state}: {format_checks(row['checks'])}."
+
+
+def format_checks(checks: dict[str, str]) -> str:
+    """Return the readiness checks that have failed, each with its cause."""
+    return "; ".join(f"{name}: {cause}" for name, cause in checks.items() if cause != "ok")
+
+
 def _find_agent_problems(status: Doc) -> Iterator[str]:
     if number := sum(row["hosts"] for row in status["agents"] if row["state"] == "presumed up"):
         yield f"The broker delivers no heartbeats of {format_count(number, 'host')}, presumed up for now."
@@ -105,6 +116,8 @@ SECTIONS: Final = (
     Section("services", "Services", {"Binary": "binary", "Host": "host", "Cell": "cell", "State": "state",
             "Release": "release", "Service version": "service_version", "Last heartbeat": "last_heartbeat"},
             _find_service_problems),
+    Section("processes", "Processes with failed checks", {"Process": "process", "Host": "host", "PID": "pid",
+            "Ready": "ready", "Checks": "checks"}, _find_process_problems),
     Section("agents", "Agents", {"Cell": "cell", "State": "state", "Release": "release",
             "Service version": "service_version", "Hosts": "hosts"}, _find_agent_problems),
     Section("hosts", "Hosts that are down or disabled", {"Host": "name", "Cell": "cell", "State": "state",
@@ -153,4 +166,6 @@ def print_tables(status: Doc) -> None:
 def _format_value(value: object) -> object:
     if isinstance(value, bool):
         return "yes" if value else "no"
+    if isinstance(value, dict):
+        return format_checks(value)
     return format_list(value) if isinstance(value, Sequence) and not isinstance(value, str) else value

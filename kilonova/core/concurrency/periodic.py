@@ -17,6 +17,15 @@ LOG = logging.getLogger(__name__)
 
 failures: Final[Counter[str]] = Counter()
 """Number of runs that ended with an unexpected exception, by task name, since the start of the process."""
+_STUCK_AFTER: Final = 60.0  # seconds; at least ten intervals
+_ADAPTIVE_STUCK_AFTER: Final = 3600.0  # seconds; the runs of such tasks may grow with the cloud
+_running: Final[dict[tuple[PeriodicTasks, str], float]] = {}  # when each run counts as stuck, on the monotonic clock
+
+
+def list_stuck() -> list[str]:
+    """Return the names of this process's tasks whose current run has lasted far too long."""
+    now = clock.monotonic()
+    return sorted({name for (owner, name), end in _running.copy().items() if now > end and not owner.stopping.is_set()})
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,14 +99,16 @@ class PeriodicTasks:
     def _run(self, task: Task) -> None:
         with self._lock:
             self._due[task.name] = runtime.UNTIL_WOKEN  # so that `run_soon` during the run is not lost
-        result = None
+        result, patience = None, _ADAPTIVE_STUCK_AFTER if task.adaptive else max(_STUCK_AFTER, 10 * task.interval)
         try:
+            _running[self, task.name] = clock.monotonic() + patience
             context.service_context()  # a new request id for what this run logs and sends
             result = task.run()
         except Exception as error:
             if self._log_failure(LOG, error, "The periodic task %s failed", task.name):
                 failures[task.name] += 1
         finally:  # also if the thread ends here, so that its replacement still runs the task
+            _running.pop((self, task.name), None)
             self._schedule(task.name, result if task.adaptive and result is not None else task.draw_pause())
 
     def _schedule(self, name: str, seconds: float) -> None:

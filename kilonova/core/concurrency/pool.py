@@ -8,7 +8,9 @@ from collections import Counter
 from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any, Final, Protocol
+from weakref import WeakSet
 
+from kilonova.core import clock
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
 from kilonova.core.errors import Unavailable
@@ -19,6 +21,8 @@ _Task = tuple[Callable[..., object], tuple[Any, ...]]
 
 failures: Final[Counter[str]] = Counter()
 """Number of tasks that ended with an exception, by pool name, since the start of the process."""
+_pools: Final[WeakSet[Pool]] = WeakSet()
+_pools_lock: Final = threading.Lock()
 
 
 class PoolClosed(Unavailable, RuntimeError):
@@ -35,6 +39,14 @@ class Executor(Protocol):
     def close(self, seconds: float = 5.0) -> None: ...
 
 
+def list_stuck(seconds: float) -> set[str]:
+    """Return the names of this process's pools in which work waits, and none has begun for `seconds`."""
+    with _pools_lock:
+        pools = list(_pools)
+    since = clock.monotonic() - seconds
+    return {pool._name for pool in pools if pool._idle < 0 and pool._began_at < since and not pool._closed}
+
+
 class Pool:
     """Up to `size` daemon threads with a common queue. Exceptions of the functions are logged and counted.
 
@@ -48,6 +60,9 @@ class Pool:
         self._threads: list[threading.Thread] = []
         self._idle = 0
         self._closed = False
+        self._began_at = clock.monotonic()
+        with _pools_lock:
+            _pools.add(self)
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
         """Run `function(*arguments)` in a thread of the pool. Raises PoolClosed if the pool is closed."""
@@ -86,6 +101,7 @@ class Pool:
         threads.local.service = self._service
         while (task := self._queue.get()) is not None:
             function, arguments = task
+            self._began_at = clock.monotonic()
             try:
                 with preserved(), run_token.hold():
                     function(*arguments)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kilonova.db.api_schema.aggregates import aggregate_hosts, aggregate_metadata, aggregates
 from kilonova.db.api_schema.api_transport_url import region
 from kilonova.db.api_schema.decisions import scheduler_decision_servers, scheduler_decisions
+from kilonova.db.api_schema.failed_checks import failed_checks
 from kilonova.db.api_schema.flavors import flavor_extra_specs, flavor_projects, flavors
 from kilonova.db.api_schema.ha_modes import ha_modes
 from kilonova.db.api_schema.keypairs import key_pairs
@@ -30,6 +31,7 @@ __all__ = [
     "build_requests",
     "cell_mappings",
     "conductors",
+    "failed_checks",
     "flavor_extra_specs",
     "flavor_projects",
     "flavors",
