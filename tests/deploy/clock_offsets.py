@@ -8,5 +8,6 @@ FAKETIME = next(iter(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), No
 WITH_FAKETIME = {
     "LD_PRELOAD": str(FAKETIME),
     "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+    "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # or else threads that wait for the GIL spin
     "PYTHONPATH": str(Path(__file__).parents[1] / "support/faketime"),
 }

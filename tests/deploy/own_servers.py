@@ -23,7 +23,7 @@ from tests.support.waiting import wait_until
 
 _GALERA = Path("/usr/lib/galera/libgalera_smm.so")
 _MARIADB_USER = "mysql" if os.geteuid() == 0 else getpass.getuser()  # rsync would not write as root
-_RABBITMQ_4 = ROOT / "build/rabbitmq-4"
+RABBITMQ_4 = ROOT / "build/rabbitmq-4"
 
 
 def _program(name: str) -> str:
@@ -130,12 +130,17 @@ def pgbouncer(directory: Path, server: str) -> Iterator[str]:
         yield url.set(host="127.0.0.1", port=port).render_as_string(hide_password=False)
 
 
+def install_rabbitmq_4() -> None:
+    """Install conda-forge's RabbitMQ 4.2 in `RABBITMQ_4`, unless it is there."""
+    if not (RABBITMQ_4 / "bin/rabbitmq-server").exists():
+        create = [_program("micromamba"), "create", "-qy", "-p", str(RABBITMQ_4), "-c", "conda-forge"]
+        subprocess.run([*create, "rabbitmq-server=4.2"], check=True)
+
+
 @contextmanager
 def rabbitmq_4(directory: Path) -> Iterator[str]:
     """The URL of conda-forge's RabbitMQ 4.2, which refuses transient queues as 4.3 does by default."""
-    if not (_RABBITMQ_4 / "bin/rabbitmq-server").exists():
-        create = [_program("micromamba"), "create", "-qy", "-p", str(_RABBITMQ_4), "-c", "conda-forge"]
-        subprocess.run([*create, "rabbitmq-server=4.2"], check=True)
+    install_rabbitmq_4()
     port, distribution, mapper = free_ports(3)
     (directory / "rabbitmq.conf").write_text(
         f"listeners.tcp.1 = 127.0.0.1:{port}\ndistribution.listener.interface = 127.0.0.1\n"
@@ -152,11 +157,11 @@ def rabbitmq_4(directory: Path) -> Iterator[str]:
     }
     environment = {f"RABBITMQ_{name}": str(value) for name, value in settings.items()} | {
         "HOME": str(directory),
-        "PATH": f"{_RABBITMQ_4}/bin:{os.environ['PATH']}",
+        "PATH": f"{RABBITMQ_4}/bin:{os.environ['PATH']}",
         "ERL_EPMD_PORT": str(mapper),
     }
     with (
-        _running(directory, mapper, [f"{_RABBITMQ_4}/bin/epmd", "-address", "127.0.0.1", "-port", str(mapper)]),
-        _running(directory, port, [f"{_RABBITMQ_4}/bin/rabbitmq-server"], **environment),
+        _running(directory, mapper, [f"{RABBITMQ_4}/bin/epmd", "-address", "127.0.0.1", "-port", str(mapper)]),
+        _running(directory, port, [f"{RABBITMQ_4}/bin/rabbitmq-server"], **environment),
     ):
         yield f"rabbit://guest:guest@127.0.0.1:{port}/"
