@@ -7,7 +7,7 @@ from typing import Final
 
 from kilonova.clients.identity import parse_compute_zones
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import read_each, search_cells
 from kilonova.core.context import Context
 from kilonova.db.queries import services, zones
 from kilonova.db.queries.services import Service
@@ -39,13 +39,14 @@ def get_allowed_zones(api: ApiContext, ctx: Context | None) -> frozenset[str]:
     return parse_compute_zones(api.identity.get_project(ctx.project_id) or {})
 
 
-def list_zones(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
+def list_zones(api: ApiContext, ctx: Context | None = None, *, all_cells: bool = False) -> list[Zone]:
     """Return all availability zones, including the internal zone: available zones first, then by name.
 
     ctx: the caller. Zones that its project may not use are listed as unavailable.
+    all_cells: raise the error of an unreachable cell, instead of leaving out its hosts.
     """
     restriction = get_allowed_zones(api, ctx)
-    zones = _read_zones(api)
+    zones = _read_zones(api, all_cells=all_cells)
     if not restriction:
         return zones
     allowed = restriction | {api.settings.internal_service_availability_zone}
@@ -55,12 +56,13 @@ def list_zones(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
     )
 
 
-def _read_zones(api: ApiContext) -> list[Zone]:
+def _read_zones(api: ApiContext, *, all_cells: bool) -> list[Zone]:
     by_host = zones.get_all_by_host(api.cells.api)
     settings = api.settings
     enabled: dict[str, dict[str, list[Service]]] = {}
     disabled: set[str] = set()
-    for _, cell_services in read_each(api, services.list_services):
+    cells = search_cells(api, services.list_services) if all_cells else read_each(api, services.list_services)
+    for _, cell_services in cells:
         for service in cell_services or ():
             if service.binary in HIDDEN_SERVICES:
                 continue
@@ -78,7 +80,13 @@ def _read_zones(api: ApiContext) -> list[Zone]:
     return available + [Zone(name, False, {}) for name in sorted(disabled - set(enabled))]
 
 
-def list_available_zones(api: ApiContext, ctx: Context | None = None) -> set[str]:
+def is_known_zone(api: ApiContext, name: str) -> bool:
+    """Return whether a zone can have hosts, without reading any cell."""
+    return name in (api.settings.default_availability_zone, *zones.get_all_by_host(api.cells.api).values())
+
+
+def list_available_zones(api: ApiContext, ctx: Context | None = None, *, all_cells: bool = False) -> set[str]:
     """Return the zones that a new server can request; with ctx, those that the caller's project may use."""
     internal = api.settings.internal_service_availability_zone
-    return {zone.name for zone in list_zones(api, ctx) if zone.available and zone.name != internal}
+    listed = list_zones(api, ctx, all_cells=all_cells)
+    return {zone.name for zone in listed if zone.available and zone.name != internal}

@@ -61,3 +61,24 @@ def read_each(api: ApiContext, read: Callable[[Connection], T]) -> Iterator[tupl
     """Yield each cell with the result of `read` on its database, or None if the cell is unreachable."""
     for cell in api.cells:
         yield cell, read_cell(cell, read)
+
+
+def search_cells(api: ApiContext, read: Callable[[Connection], T]) -> Iterator[tuple[Cell, T]]:
+    """Yield each reachable cell with the result of `read`, and then raise the error of a cell that is unreachable.
+
+    A caller that stops at its first match thus needs no other cell, and one without a match cannot conclude that
+    there is none.
+    """
+    failure = None
+    for cell in api.cells:
+        try:
+            with cell.database.read() as connection:
+                found = read(connection)
+        except Exception as error:
+            if not is_unreachable(error):
+                raise
+            failure = error
+        else:
+            yield cell, found
+    if failure is not None:
+        raise failure

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_cell, read_each
+from kilonova.compute.cell_fanout import read_cell, read_each, search_cells
 from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import clock, ids
 from kilonova.core.errors import Invalid, NotFound, Unsupported
@@ -107,9 +107,9 @@ def _read_page(
 
 def _locate_marker(api: ApiContext, marker: str | int) -> tuple[int, int]:
     """Return the index of the cell and the numeric id of the node that a marker names. Raises MarkerNotFound."""
-    for index, (_, node) in enumerate(read_each(api, partial(compute_nodes.get_node, key=marker))):
+    for cell, node in search_cells(api, partial(compute_nodes.get_node, key=marker)):
         if node is not None:
-            return index, node.id
+            return [each.uuid for each in api.cells].index(cell.uuid), node.id
     raise MarkerNotFound(marker=marker)
 
 
@@ -120,6 +120,7 @@ def search_by_hostname(api: ApiContext, pattern: str, *, with_servers: bool = Fa
         return _to_hypervisors(api, connection, compute_nodes.search_nodes(connection, pattern), with_servers)
 
     hypervisors = [hypervisor for _, in_cell in read_each(api, read) for hypervisor in in_cell or ()]
+    hypervisors = hypervisors or [hypervisor for _, in_cell in search_cells(api, read) for hypervisor in in_cell]
     if not hypervisors:
         raise HypervisorNotFound(hypervisor=pattern)
     return hypervisors
@@ -144,7 +145,7 @@ def _get_hypervisor(api: ApiContext, key: str | int, with_servers: bool) -> Hype
         node = compute_nodes.get_node(connection, key)
         return [] if node is None else _to_hypervisors(api, connection, [node], with_servers)
 
-    for _, hypervisors in read_each(api, read):
+    for _, hypervisors in search_cells(api, read):
         if hypervisors:
             return hypervisors[0]
     raise HypervisorNotFound(hypervisor=key)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import read_each, search_cells
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.db.queries import migrations
@@ -38,7 +38,7 @@ def list_page(api: ApiContext, filters: Mapping[str, Any], marker: str | None, l
 
 
 def _find_marker(api: ApiContext, uuid: str) -> Migration:
-    for _, migration in read_each(api, lambda connection: migrations.get(connection, uuid)):
+    for _, migration in search_cells(api, lambda connection: migrations.get(connection, uuid)):
         if migration is not None:
             return migration
     raise MigrationMarkerNotFound(marker=uuid)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute import aggregates, hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import HIDDEN_SERVICES
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import read_each, search_cells
 from kilonova.compute.crash_safe_call import hold
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.notifications import resources
@@ -147,7 +148,10 @@ def get_by_id(api: ApiContext, text: str) -> FoundService:
 
 
 def _find_in_cells(api: ApiContext, key: str | int) -> list[tuple[Service, Cell]]:
-    return [(service, cell) for cell, service in read_each(api, partial(services.get_service, key=key)) if service]
+    """Return the services with a numeric id, which each cell may have, or the one with a UUID."""
+    found = search_cells(api, partial(services.get_service, key=key))
+    matches = ((service, cell) for cell, service in found if service)
+    return list(matches if isinstance(key, int) else islice(matches, 1))
 
 
 def _require_one(matches: list[tuple[Service, Cell]], text: str) -> FoundService:
@@ -165,7 +169,7 @@ def get_by_host(api: ApiContext, host: str, binary: str) -> FoundService:
     """
     if binary != COMPUTE:
         raise NotComputeService(binary=binary)
-    for cell, matches in read_each(api, partial(services.list_services, host=host, binary=binary)):
+    for cell, matches in search_cells(api, partial(services.list_services, host=host, binary=binary)):
         if matches:
             return matches[0], cell
     raise HostNotFound(host=host)
@@ -264,7 +268,6 @@ def _check_unused(api: ApiContext, cell: Cell, host: str) -> None:
     with cell.database.read() as connection:
         if host_workload.find_hosts_with_servers(connection, [host]):
             raise ServiceInUse(host=host, what="servers")
-    if any(
-        moving for _, moving in read_each(api, lambda connection: host_workload.has_active_migration(connection, host))
-    ):
+    cells = search_cells(api, lambda connection: host_workload.has_active_migration(connection, host))
+    if any(moving for _, moving in cells):
         raise ServiceInUse(host=host, what="migrations in progress")

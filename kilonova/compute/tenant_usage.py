@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import read_each, search_cells
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import server_usage
@@ -124,7 +124,7 @@ def list_server_usages(
 
 
 def _find_marker(api: ApiContext, marker: str, project: str | None) -> Marker:
-    for _, position in read_each(api, lambda connection: server_usage.find_marker(connection, marker, project)):
+    for _, position in search_cells(api, lambda connection: server_usage.find_marker(connection, marker, project)):
         if position is not None:
             return position
     raise UsageMarkerNotFound(marker=marker)

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 
 from kilonova.bus.calls import Event, Events, deliver_events
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import query_cell
+from kilonova.compute.cell_fanout import is_down
 from kilonova.compute.servers import external_event_actions
 from kilonova.core.context import Context
 from kilonova.core.states import SHELVED_OFFLOADED
@@ -41,11 +40,15 @@ class EventResult:
 
 
 def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str, str | None]]) -> list[EventResult]:
-    """Deliver external events, each (name, server, status, tag), and return the result of each."""
+    """Deliver external events, each (name, server, status, tag), and return the result of each.
+
+    If a server is in a cell that is down, that error is raised after the other events have been delivered.
+    """
     uuids = sorted({server for _, server, _, _ in events})
     with api.cells.api.read() as connection:
         mappings = build_requests.get_mappings(connection, uuids)
-    hosts = _get_server_hosts(api, {uuid: mapping.cell_uuid for uuid, mapping in mappings.items() if mapping.cell_uuid})
+    cells = {uuid: mapping.cell_uuid for uuid, mapping in mappings.items() if mapping.cell_uuid}
+    hosts, failure = _get_server_hosts(api, cells)
     results: list[EventResult] = []
     accepted: list[Event] = []
     for name, server, status, tag in events:
@@ -64,20 +67,29 @@ def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str,
         api.bus.cast(deliver_events, Events(awaited), ctx=ctx)
     for event in accepted:
         external_event_actions.start(api, ctx, event.database, event.server, event.name, event.key)
+    if failure is not None:
+        raise failure
     return results
 
 
 def _is_unshelving(api: ApiContext, cell: str, uuid: str) -> bool:
     """Return whether the server is being unshelved; it then waits for events before it has a host."""
-    server = query_cell(api.cells.cell(cell), partial(servers.get, uuid=uuid))
+    server = servers.get(api.cells.database(cell), uuid)
     return (
         server is not None and server.vm_state == SHELVED_OFFLOADED and server.task_state in ("unshelving", "spawning")
     )
 
 
-def _get_server_hosts(api: ApiContext, cells: dict[str, str]) -> dict[str, str | None]:
+def _get_server_hosts(api: ApiContext, cells: dict[str, str]) -> tuple[dict[str, str | None], Exception | None]:
+    """Return the hosts of the servers, given their cells, and the error of a cell that is down."""
     hosts: dict[str, str | None] = {}
+    failure = None
     for cell in sorted(set(cells.values())):
         uuids = [uuid for uuid, server_cell in cells.items() if server_cell == cell]
-        hosts |= query_cell(api.cells.cell(cell), partial(servers.get_hosts, uuids=uuids)) or {}
-    return hosts
+        try:
+            hosts |= servers.get_hosts(api.cells.database(cell), uuids)
+        except Exception as error:
+            if not is_down(error):
+                raise
+            failure = error
+    return hosts, failure

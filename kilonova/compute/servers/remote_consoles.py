@@ -15,7 +15,7 @@ from kilonova.bus.calls import console_address
 from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress, GetConsoleAddress
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.cell_fanout import search_cells
 from kilonova.compute.servers import actions, agent_rpc
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
@@ -138,7 +138,7 @@ def delete_expired(api: ApiContext) -> bool:
 
 
 def _find(api: ApiContext, token: str) -> tuple[Cell, ConsoleToken]:
-    for cell, record in read_each(api, lambda connection: console_tokens.find(connection, _hash(token), _now())):
+    for cell, record in search_cells(api, lambda connection: console_tokens.find(connection, _hash(token), _now())):
         if record is not None:
             return cell, record
     raise ConsoleTokenNotFound

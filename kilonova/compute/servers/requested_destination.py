@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability_zones import list_available_zones
-from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.availability_zones import is_known_zone, list_available_zones
+from kilonova.compute.cell_fanout import search_cells
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.scheduling.request_spec import Destination
@@ -70,7 +70,10 @@ def resolve(
 
 def check_zone(api: ApiContext, ctx: Context | None, zone: str) -> None:
     """Raise ZoneInvalid unless the caller can have servers in the zone."""
-    if zone not in (available := list_available_zones(api, ctx)):
+    available = list_available_zones(api, ctx)
+    if zone not in available and is_known_zone(api, zone):  # its hosts may be in a cell that is down
+        available = list_available_zones(api, ctx, all_cells=True)
+    if zone not in available:
         zone_names = ", ".join(sorted(available)) or "none"
         raise ZoneInvalid(why=f"The requested availability zone {zone} is not available. Available: {zone_names}.")
 
@@ -97,7 +100,7 @@ def _check_host(api: ApiContext, host: str | None, node: str | None) -> None:
             else compute_nodes.list_by_hostname(connection, node or "")
         )
 
-    for _, nodes in read_each(api, read):
-        if any(node in (None, row.hypervisor_hostname) for row in nodes or ()):
+    for _, nodes in search_cells(api, read):
+        if any(node in (None, row.hypervisor_hostname) for row in nodes):
             return
     raise ZoneInvalid(why=f"Compute host {host or node} could not be found.")

@@ -15,7 +15,7 @@ from kilonova.core import clock
 from kilonova.sql.engine import Database
 from tests.support.cloud import RunningCloud, start_cloud
 from tests.support.compute_client import ComputeClient, login
-from tests.support.resources import boot, boot_bare, delete, network
+from tests.support.resources import boot, boot_bare, build_server_body, delete, network, wait_for_status
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}
@@ -108,6 +108,52 @@ def test_other_requests_for_a_server_in_a_down_cell_ask_for_a_retry(found: tuple
         answer = cloud.demo.at("2.69").request(method, f"/servers/{lost}{path}", body)
         assert (answer.status, "retry-after" in answer.headers) == (503, True), (method, path, answer.body)
     assert cloud.demo.at("2.68").status("GET", f"/servers/{lost}") == 503
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        f"/os-hypervisors/{CELL}",
+        f"/os-hypervisors?marker={CELL}",
+        "/os-hypervisors?hypervisor_hostname_pattern=far",
+        f"/os-migrations?marker={CELL}",
+        f"/os-simple-tenant-usage?marker={CELL}",
+        "/os-console-auth-tokens/token",
+    ],
+)
+def test_what_may_be_in_a_down_cell_is_not_called_missing(found, path):
+    assert found[0].admin.at("2.96").status("GET", path) == 503
+
+
+def test_a_service_is_changed_only_if_no_down_cell_can_be_meant(found):
+    admin, enable = found[0].admin.at("2.96"), {"status": "enabled"}
+    (service,) = admin.get("/os-services?host=sim-0001")["services"]
+    admin.ok("PUT", f"/os-services/{service['id']}", enable)
+    assert admin.status("PUT", f"/os-services/{CELL}", enable) == 503
+    assert admin.at("2.52").status("PUT", "/os-services/enable", {"host": "far", "binary": "nova-compute"}) == 503
+    (service,) = admin.at("2.52").get("/os-services?host=sim-0001")["services"]
+    assert admin.at("2.52").status("DELETE", f"/os-services/{service['id']}") == 503
+
+
+def test_a_zone_or_host_that_may_be_in_a_down_cell_asks_for_a_retry(found):
+    admin = found[0].admin.at("2.96")
+
+    def request(**values):
+        return admin.status("POST", "/servers", build_server_body(admin, networks="none", **values))
+
+    (service,) = admin.get("/os-services?host=sim-0001")["services"]
+    admin.ok("PUT", f"/os-services/{service['id']}", {"status": "disabled"})
+    statuses = [request(availability_zone="nova"), request(availability_zone="typo"), request(host="far")]
+    admin.ok("PUT", f"/os-services/{service['id']}", {"status": "enabled"})
+    assert statuses == [503, 400, 503]
+
+
+def test_events_for_a_down_cell_ask_for_a_retry_after_the_others_are_delivered(found):
+    cloud, _, lost = found
+    here = boot_bare(cloud.admin.at("2.96"))
+    events = [{"name": "power-update", "server_uuid": id_, "tag": "POWER_OFF"} for id_ in (lost, here["id"])]
+    assert cloud.admin.at("2.96").status("POST", "/os-server-external-events", {"events": events}) == 503
+    wait_for_status(cloud.admin, here, "SHUTOFF")
 
 
 def test_other_projects_do_not_see_servers_in_a_down_cell(found: tuple[RunningCloud, str, str]) -> None:
