@@ -1,7 +1,8 @@
-"""Keeps a cell's hosts up while the broker cannot deliver their heartbeats, and while they reconnect afterwards.
+"""Keeps a cell's hosts up while the broker or the database loses their heartbeats, and while they reconnect.
 
 If no agent of the cell sends a heartbeat, the conductor sends one itself, as an agent that does not exist. A reply
 shows that the agents are at fault. Without a reply they are presumed up, in the database, so that all processes agree.
+After an outage of the database, that is done as soon as it accepts the write.
 """
 
 from __future__ import annotations
@@ -20,11 +21,13 @@ from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries import agent_liveness
 from kilonova.sql.engine import Database
+from kilonova.sql.error_kinds import is_unreachable
 from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
 _CHECKS_PER_DOWN_TIME: Final = 6
+_RETRY_SECONDS: Final = 1.0
 _PROBE: Final = calls.AgentHeartbeat("", 0, 0)
 
 
@@ -41,9 +44,27 @@ class BrokerOutageMonitor:
         self._probe = KeyedPool("broker-probe", 1)
         self._replied = threading.Event()
         self._interval = down_time / _CHECKS_PER_DOWN_TIME
-        self.periodic = PeriodicTasks([Task("broker-outage", self._interval, self.check)], log_failure)
+        self._succeeded_at = clock.monotonic()  # the start of the last check that the database has served
+        self._failed_at: float | None = None  # the end of the first one since then
+        self.periodic = PeriodicTasks([Task("broker-outage", self._interval, self.check, adaptive=True)], log_failure)
 
-    def check(self) -> None:
+    def check(self) -> float | None:
+        """Presume agents up if an outage calls for it. Returns a short pause while the database is unreachable."""
+        now = clock.monotonic()
+        try:
+            if self._failed_at is not None:
+                began, by = now - self._succeeded_at, now - self._failed_at
+                agent_liveness.presume_up_after_outage(self._cell, self._down_time, self._grace_period, began, by)
+            self._check_broker()
+        except Exception as error:
+            if not is_unreachable(error):
+                raise
+            self._failed_at = clock.monotonic() if self._failed_at is None else self._failed_at
+            return min(self._interval, _RETRY_SECONDS)
+        self._succeeded_at, self._failed_at = now, None
+        return None
+
+    def _check_broker(self) -> None:
         """Presume agents up during an outage, and afterwards for as long as more of them return."""
         outage = self._are_all_silent() and not self._is_broker_delivering()
         if outage:

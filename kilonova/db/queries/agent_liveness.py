@@ -1,4 +1,4 @@
-"""The time from which an agent's `service_down_time` counts: its last heartbeat, or later during a broker outage."""
+"""The time from which an agent's `service_down_time` counts: its last heartbeat, or later after an outage."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ _PRESUME_ALL = (
     .values(presumed_up_at=sa.bindparam("now"))
 )
 _PRESUME_AGAIN = _PRESUME_ALL.where(_IS_PRESUMED_UP)
+_PRESUME_INTERRUPTED = _PRESUME_ALL.where(agents.c.last_seen_up <= sa.bindparam("seen_until"))
 
 
 def get_latest_heartbeat(cell: Database) -> datetime | None:
@@ -48,3 +49,13 @@ def presume_up(cell: Database, down_time: float, grace_period: float, *, only_ag
     values = {"now": clock.utcnow(), "up_since": clock.after(-down_time), "seen_since": clock.after(-grace_period)}
     with cell.write() as connection:
         connection.execute(_PRESUME_AGAIN if only_again else _PRESUME_ALL, values)
+
+
+def presume_up_after_outage(cell: Database, down_time: float, grace_period: float, began: float, by: float) -> None:
+    """Restart `down_time` for the agents that were up when an outage of the database began, and are silent since.
+
+    began, by: it began between so many seconds ago. An agent with a later heartbeat has not met it.
+    """
+    values = {"now": clock.utcnow(), "up_since": clock.after(-began - down_time), "seen_until": clock.after(-by)}
+    with cell.write() as connection:
+        connection.execute(_PRESUME_INTERRUPTED, values | {"seen_since": clock.after(-grace_period)})

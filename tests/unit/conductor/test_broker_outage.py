@@ -1,13 +1,16 @@
-"""Which hosts are up while the broker delivers no heartbeats, and afterwards."""
+"""Which hosts are up while the broker or the database loses their heartbeats, and afterwards."""
 
 import threading
+from unittest import mock
 
+import psycopg
 import pytest
+import sqlalchemy as sa
 
 from kilonova.bus import calls
 from kilonova.conductor.broker_outage import BrokerOutageMonitor
 from kilonova.core import clock
-from kilonova.db.queries import compute_nodes, hosts, services
+from kilonova.db.queries import agent_liveness, compute_nodes, hosts, services
 from tests.unit.conductor.harness import ConductorHarness
 from tests.workflows.harness import jumping_clock
 
@@ -44,6 +47,13 @@ class Cell:
             up = up & self.list_up()
             self.monitor.check()
         return up
+
+    def run_without_database(self, seconds, reporting=()):
+        """Let time pass while the monitor's database fails. reporting: hosts that another conductor serves."""
+        cause = psycopg.OperationalError("connection failed: Connection refused")
+        refused = mock.Mock(side_effect=sa.exc.OperationalError(None, None, cause))
+        with mock.patch.multiple(agent_liveness, get_latest_heartbeat=refused, presume_up_after_outage=refused):
+            self.run(seconds, reporting)
 
     def list_up(self):
         now = clock.utcnow()
@@ -96,3 +106,19 @@ def test_hosts_that_all_fall_silent_are_down_in_time_if_the_broker_works(made):
 def test_a_conductor_that_alone_has_lost_the_broker_keeps_no_host_up(made):
     made.broker.clear()
     assert made.run(int(DOWN_TIME) + 1, HOSTS - {"a"}) == HOSTS - {"a"}
+
+
+def test_hosts_that_were_up_before_an_outage_of_the_database_are_up_after_it(made):
+    assert made.run(8, HOSTS - {"a"}) == HOSTS - {"a"}
+    made.run_without_database(15)
+    assert made.list_up() == set()
+    made.monitor.check()
+    assert made.run(int(DOWN_TIME), "cdefghij") == HOSTS - {"a"}
+    assert made.run(1, "cdefghij") == HOSTS - {"a", "b"}
+
+
+def test_a_conductor_that_alone_has_lost_the_database_revives_no_host(made):
+    made.run_without_database(5, HOSTS)
+    made.run_without_database(10, HOSTS - {"a"})
+    made.monitor.check()
+    assert made.list_up() == HOSTS - {"a"}
