@@ -50,7 +50,9 @@ def is_node_unusable(cause: BaseException) -> bool:
     code = _get_code(cause)
     if isinstance(code, str):
         return code.startswith(_SQLSTATE_NODE_UNUSABLE)
-    return code is not None and (code in _MARIADB_CLIENT_ERRORS or code in _MARIADB_NODE_UNUSABLE)
+    if code is None:  # the driver has lost its place in the protocol, as after a proxy's last message
+        return type(cause).__name__ == "InternalError" and not isinstance(cause, sqlite3.Error)
+    return code in _MARIADB_CLIENT_ERRORS or code in _MARIADB_NODE_UNUSABLE
 
 
 def has_server_refused(cause: BaseException) -> bool:

@@ -68,3 +68,9 @@ def test_clients_are_told_to_try_again_whatever_class_psycopg_chooses(state: str
     error = sa.exc.DBAPIError.instance("UPDATE", None, psycopg.errors.lookup(state)("text"), psycopg.Error)
     answer = to_retry_error(error, "a request")
     assert (answer and answer.status, is_unreachable(error)) == (503, outage)
+
+
+def test_a_driver_that_cannot_follow_a_proxys_last_messages_means_an_outage() -> None:
+    cause = psycopg.InternalError("received 2 results from command 'COMMIT'")
+    assert is_unreachable(sa.exc.InternalError("COMMIT", None, cause))
+    assert not is_unreachable(sa.exc.InternalError("COMMIT", None, psycopg.errors.InFailedSqlTransaction("text")))
