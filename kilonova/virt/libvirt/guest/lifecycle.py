@@ -196,7 +196,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
             consoles.create_log(host, spec.uuid)
             with tpm_encryption.unlocked(host, spec):
                 domains.for_long_call(host, domain).createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
-            ownership.record_clients(host, host.get_directory(spec.uuid))
+            ownership.record_clients(host, host.get_directory(spec.uuid), running=True)
             bandwidth.apply(host, spec, spec.vifs)
     return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
 

@@ -31,7 +31,7 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
     lifecycle.confirm_claim(host, server)
     reached = _TARGETS[state](host, domain, timeout)
     if reached == states.SHUTDOWN:  # or the next owner of the disks would blocklist clients that have ended
-        ownership.record_clients(host, host.get_directory(server))
+        ownership.record_clients(host, host.get_directory(server), running=False)
     return replace(guest, power_state=reached)
 
 

@@ -40,7 +40,7 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
         for earlier in host.list_inactive_versions(server):
             earlier.delete()
         tpm.save(host, server)
-        ownership.record_clients(host, host.get_directory(server))
+        ownership.record_clients(host, host.get_directory(server), running=False)
         host.get_directory(server).set_version(_format_version(migration, "original"))
     host.get_directory(server).packed_marker.touch()
     origin = Origin.for_guest(host, server)

@@ -123,6 +123,10 @@ def check(host: Hypervisor, server: str, migration: str, offer: DriverData, bloc
         raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
     live_thread.build_parameters(host, domain, destination)  # refuses an offer that lacks a device
     tpm_encryption.send_secret(host, domains.read_record(domain).spec, destination.uri)
+    try:
+        ownership.begin_migration(host, host.get_directory(server))
+    except OSError as error:
+        raise CannotMigrate(reason=str(error)) from error
     return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in destination.copied), offer)
 
 

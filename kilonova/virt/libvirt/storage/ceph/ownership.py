@@ -9,7 +9,6 @@ The functions do nothing for a guest whose disks are files, and raise OSError.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
@@ -18,26 +17,16 @@ import msgspec
 
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.host.python_binding import rbd
-from kilonova.virt.libvirt.storage.ceph import cluster, guest_object, rbd_snapshots
+from kilonova.virt.libvirt.storage.ceph import blocklist, cluster, guest_object, rbd_snapshots
 from kilonova.virt.libvirt.storage.ceph.cluster import Pool
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
-LOG = logging.getLogger(__name__)
-
 _NO_HOST: Final = "(unknown)"  # the lender of disks that Kilonova has not created
-_BLOCKLIST_S: Final = 5 * 365 * 86400.0  # with Ceph's default of an hour, a host that returns later could write
 
 
 class _Claim(msgspec.Struct, frozen=True, tag="claim"):
     owner: str
     lender: str | None = None
-
-
-class _Clients(msgspec.Struct, frozen=True, tag="clients"):
-    """The addresses of QEMU's connections to Ceph, which forgets a client 30 seconds after it was cut off."""
-
-    addresses: frozenset[str] = frozenset()
 
 
 def expect(host: Hypervisor, directory: GuestDirectory) -> None:
@@ -63,7 +52,7 @@ def take(host: Hypervisor, directory: GuestDirectory, *, replace_disks: bool = F
         if claim is not None and claim.lender != host.name and not marker.exists():
             raise GuestFailed(reason="another host has taken over the server's disks in Ceph")
         marker.touch()
-        _fence(pool, server, disks)
+        blocklist.fence(pool, server, disks, claim.owner if claim else None)
         lender = (claim.lender or claim.owner) if claim else _NO_HOST if disks else None
         if replace_disks:
             _delete_all(pool, server)
@@ -88,8 +77,15 @@ def take_running(host: Hypervisor, directory: GuestDirectory) -> None:
     if url := directory.pool:
         with cluster.open_pool(host, url) as pool:
             guest_object.write(pool, directory.server, _Claim(host.name))
-        record_clients(host, directory)
+        record_clients(host, directory, running=True)
     directory.get_arrival_marker(host.name).unlink(missing_ok=True)
+
+
+def begin_migration(host: Hypervisor, directory: GuestDirectory) -> None:
+    """Record that the destination of a live migration has the disks open too, so that a takeover fences both hosts."""
+    if url := directory.pool:
+        with cluster.open_pool(host, url) as pool:
+            blocklist.expect_other_hosts(pool, directory.server)
 
 
 def hand_over(host: Hypervisor, directory: GuestDirectory, to: str) -> None:
@@ -133,17 +129,17 @@ def is_shared(host: Hypervisor, server: str) -> bool:
         return guest_object.read(pool, server, _Claim) not in (None, _Claim(host.name))
 
 
-def record_clients(host: Hypervisor, directory: GuestDirectory) -> None:
+def record_clients(host: Hypervisor, directory: GuestDirectory, *, running: bool) -> None:
     """Record the clients that have the disks open, after QEMU has started or stopped. Only logs a failure."""
     if url := directory.pool:
         with suppress(cluster.CephFailed), cluster.open_pool(host, url) as pool:
             if (claim := guest_object.read(pool, directory.server, _Claim)) and claim.owner == host.name:
-                clients = _Clients(_list_watchers(pool, pool.list_disks(directory.server)))
-                guest_object.write(pool, directory.server, clients)
+                blocklist.record(pool, directory.server, running=running)
 
 
 def _release(host: Hypervisor, server: str, url: str | None, *, delete: bool) -> None:
     with cluster.open_pool(host, url) as pool:
+        blocklist.lift(pool, server)
         claim = guest_object.read(pool, server, _Claim)
         if claim is None or host.name not in (claim.owner, claim.lender):
             return
@@ -156,29 +152,3 @@ def _release(host: Hypervisor, server: str, url: str | None, *, delete: bool) ->
 def _delete_all(pool: Pool, server: str) -> None:
     rbd_snapshots.remove_disks(pool, server, "disk*")
     guest_object.delete(pool, server)
-
-
-def _list_watchers(pool: Pool, disks: Iterable[str]) -> frozenset[str]:
-    addresses: set[str] = set()
-    for name in disks:
-        with suppress(rbd.ImageNotFound), pool.open_image(name) as image:
-            addresses.update(watcher["addr"] for watcher in image.watchers_list())
-    return frozenset(addresses)
-
-
-def _fence(pool: Pool, server: str, disks: list[str]) -> None:
-    """Put all clients of the disks on Ceph's blocklist, and break their locks."""
-    recorded, locks = guest_object.read(pool, server, _Clients) or _Clients(), []
-    for name in disks:
-        with suppress(rbd.ImageNotFound), pool.open_image(name) as image:
-            locks += [(name, *locker) for locker in (image.list_lockers() or {}).get("lockers", ())]
-    addresses = recorded.addresses | _list_watchers(pool, disks) | {address for *_, address in locks}
-    for address in sorted(addresses):
-        pool.run("osd blocklist", blocklistop="add", addr=address, expire=_BLOCKLIST_S)
-    if addresses:
-        LOG.info("The previous clients of the disks of guest %s are blocklisted: %s", server, " ".join(addresses))
-        pool.client.wait_for_latest_osdmap()
-        guest_object.write(pool, server, _Clients())
-    for name, client, cookie, _ in locks:
-        with suppress(rbd.ImageNotFound), pool.open_image(name, write=True) as image:
-            image.break_lock(client, cookie)
