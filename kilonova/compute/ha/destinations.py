@@ -19,6 +19,8 @@ from kilonova.core.server import Server
 from kilonova.db.queries import move_planning
 from kilonova.db.queries.move_batches import Member
 
+MAX_ATTEMPTS: Final = 5
+"""After so many failed evacuations a server gets only hosts that it has not tried, and after so many hosts none."""
 LACKS_FILES: Final = "does not have the server's files"
 """Words of the error with which an agent refuses an evacuation that needs shared storage."""
 _NO_PEER: Final = NoValidHost(reason="No other host with the same shared storage has room for it.").text
@@ -87,16 +89,25 @@ def choose(api: ApiContext, ctx: Context, demand: Demand) -> dict[str, Choice]:
         elif (host := planned.hosts.get(member.server)) is not None:
             choices[member.server] = Choice(host, None, spec, rules[member.server].get_penalty(host)[-1])
         else:
-            refusals = f" Each of these hosts {LACKS_FILES}: {', '.join(member.refused_by)}."
-            reason = planned.reasons[member.server] + (refusals if member.refused_by else "")
-            choices[member.server] = Choice(None, reason, spec)
+            choices[member.server] = Choice(None, planned.reasons[member.server] + _describe_excluded(member), spec)
     return choices
+
+
+def _list_excluded(member: Member) -> tuple[str, ...]:
+    return (*member.refused_by, *(member.failed_on if member.attempts >= MAX_ATTEMPTS else ()))
+
+
+def _describe_excluded(member: Member) -> str:
+    text = f" Each of these hosts {LACKS_FILES}: {', '.join(member.refused_by)}." if member.refused_by else ""
+    if member.failed_on and member.attempts >= MAX_ATTEMPTS:
+        text += f" Its evacuation has failed on {', '.join(member.failed_on)}: {member.failure}"
+    return text
 
 
 def _build_specs(api: ApiContext, demand: Demand) -> dict[str, RequestSpec]:
     with api.cells.database(demand.cell).read() as connection:
         to_clean = move_planning.read_facts(connection).hosts_to_clean
-    failed, refused = tuple(sorted(demand.failed_hosts)), {each.server: each.refused_by for each in demand.members}
+    failed, refused = tuple(sorted(demand.failed_hosts)), {one.server: _list_excluded(one) for one in demand.members}
     ignored = {uuid: [*failed, *to_clean.get(uuid, ()), *refused.get(uuid, ())] for uuid in demand.servers}
     return migration_setup.build_planning_specs(api, list(demand.servers.values()), demand.cell, ignored, failed)
 

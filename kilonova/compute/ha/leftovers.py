@@ -60,6 +60,7 @@ def _is_down(member: Member, server: Server) -> bool:
 def _end(api: ApiContext, cell: str, recovery: Recovery, reason: str) -> None:
     with api.cells.database(cell).write() as connection:
         if host_recoveries.lock(connection, recovery.uuid) == recovery:
+            transitions.end_waiting(connection, recovery)
             transitions.set_status(connection, api, recovery, "done", reason)
 
 

@@ -153,6 +153,7 @@ def _retry(connection: Connection, api: ApiContext, ctx: Context, cell: str, rec
 def _cancel(connection: Connection, api: ApiContext, ctx: Context, cell: str, recovery: Recovery) -> str | None:
     if recovery.status in (*PENDING, INCOMPLETE):  # the owner stays, whose fence device may still switch the host off
         reason = "An operator has cancelled the recovery."
+        transitions.end_waiting(connection, recovery)
         transitions.set_status(connection, api, recovery, "cancelled", reason, ctx.user_id)
     elif recovery.status == EVACUATING and recovery.batch:
         move_batches.set_status(connection, recovery.batch, "cancelling", ("running", "paused"))

@@ -86,6 +86,12 @@ def announce(api: ApiContext, recovery: Recovery, event: Event) -> None:
     api.notifications.send(f"host_recovery.{event.status}", payload, publisher, versioned=True, error=is_error)
 
 
+def end_waiting(connection: Connection, recovery: Recovery) -> None:
+    """Store that the servers which an incomplete recovery has left behind no longer wait for room."""
+    if recovery.batch and (members := move_batches.list_members(connection, recovery.batch)):
+        move_batches.set_members(connection, recovery.batch, [replace(each, awaits_room=False) for each in members])
+
+
 def _forget_failures(member: Member) -> Member:
     return replace(
         member, status="waiting", attempts=0, busy_since=None, awaits_room=False, failed_on=(), refused_by=()

@@ -18,6 +18,6 @@ move_batches = sa.Table(
     sa.Column("host", sa.String(255), nullable=False, index=True),
     sa.Column("status", sa.String(16), nullable=False),
     sa.Column("parallel", sa.Integer, nullable=False),
-    sa.Column("servers", LongText, nullable=False),  # JSON; only the workflow changes it
+    sa.Column("servers", LongText, nullable=False),  # JSON; only the workflow changes it while that runs
     *timestamps(),
 )

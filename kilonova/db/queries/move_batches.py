@@ -36,6 +36,7 @@ class Member(msgspec.Struct, frozen=True):
     blocked_by: the server that keeps its host from becoming empty, if it stays for that reason.
     awaits_room: in a recovery, no host accepts it at present, and it is evacuated as soon as one does.
     failed_on, refused_by: in a recovery, the hosts on which its evacuation has failed, and those that lack its files.
+    failure: in a recovery, why its last evacuation has failed.
     group: in a recovery, its affinity group, once it has started to move.
     loses_protection: its destination does not protect it against host failures, as its source did.
     host, vm_state: where it was, and in which state, when its migration ended.
@@ -60,6 +61,7 @@ class Member(msgspec.Struct, frozen=True):
     awaits_room: bool = False
     failed_on: tuple[str, ...] = ()
     refused_by: tuple[str, ...] = ()
+    failure: str | None = None
     group: str | None = None
     loses_protection: bool = False
     host: str | None = None

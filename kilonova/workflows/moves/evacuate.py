@@ -60,7 +60,7 @@ def evacuate() -> Workflow[Move, MoveState]:
             Step(
                 "fence",
                 fence,
-                NOTHING,
+                finish_on_destination.restore_source_accelerators,
                 why="A host that was forced down may still run the guest. If its agent answers, it switches it off.",
                 tries=TRIES,
                 event_host=get_first_choice,
@@ -120,7 +120,7 @@ def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     outcome = _SWITCH_OFF(api, run) if agent is not None and agent.alive else None
     if isinstance(outcome, Parked):
         return Parked(outcome.waits, _POLL_INTERVAL_S)
-    finish_on_destination.release_source_accelerators(api, run)
+    finish_on_destination.release_source_accelerators(api, run, restorable=run.order.row == protection.ACTION.name)
     return Done(write=update_migration(run, status="pre-migrating"))
 
 

@@ -117,10 +117,19 @@ def _release_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
     return None if profile is None else accelerators.release(api, run, profile)
 
 
-def release_source_accelerators(api: ApiContext, run: MoveRun) -> None:
-    """Release the accelerators that the server has had on its source."""
+def release_source_accelerators(api: ApiContext, run: MoveRun, *, restorable: bool = False) -> None:
+    """Release the accelerators that the server has had on its source. restorable: prepare for the next function."""
     if _get_device_profile(run) is not None:
+        if restorable:
+            accelerators.note_providers(api, run)
         accelerators.delete_bound(api, run.subject)
+
+
+def restore_source_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
+    """Bind the accelerators of the source again, so that the server can start there."""
+    if (profile := _get_device_profile(run)) is None:
+        return None
+    return accelerators.restore(api, run, profile, get_server(api, run).project_id, get_source(run).node or "")
 
 
 def _get_awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:

@@ -20,7 +20,7 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.ha import leftovers, modes, plan, protection, transitions
-from kilonova.compute.ha.destinations import LACKS_FILES, Choice, get_rank
+from kilonova.compute.ha.destinations import LACKS_FILES, MAX_ATTEMPTS, Choice, get_rank
 from kilonova.compute.servers import actions, migration_setup
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.evacuate import find_shelved_image
@@ -48,7 +48,6 @@ from kilonova.workflows.engine.step import (
 from kilonova.workflows.moves import batch_steps
 from kilonova.workflows.moves.batch_steps import BatchRun
 
-MAX_ATTEMPTS: Final = 5
 _TRIES: Final = 30  # a quarter of an hour: if this workflow gives up, the servers stay down
 _SOON_S, _POLL_S, _PLAN_S = 0.1, 0.5, 2.0
 _PRECEDENCE_S: Final = 120.0
@@ -151,8 +150,8 @@ def _record_failure(member: Member, server: Server, host: str | None, reason: st
         member = replace(member, failed_on=(*member.failed_on, host))
     if reason.startswith(batch_steps.NO_HOST):
         return replace(member, awaits_room=True, attempts=member.attempts - 1)
-    is_final = member.attempts >= MAX_ATTEMPTS and server.host == member.source
-    return replace(member, status="stays") if is_final else member
+    is_final = min(member.attempts, len(member.failed_on)) >= MAX_ATTEMPTS and server.host == member.source
+    return replace(member, status="stays" if is_final else "waiting", failure=reason)
 
 
 def _check(api: ApiContext, run: BatchRun, now: _Situation, member: Member) -> Member:

@@ -7,6 +7,7 @@ takes over deletes the ARQs that have appeared since the first save and stay unb
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final
@@ -20,6 +21,8 @@ from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked
 
+LOG = logging.getLogger(__name__)
+
 EVENT: Final = "accelerator-request-bound"
 POLL_S: Final = 30.0
 """Interval for asking the accelerator service, in case an event was lost."""
@@ -29,6 +32,7 @@ ABANDONED_AFTER_S: Final = 30.0
 """An ARQ that stays unbound for so long is orphaned, because a build binds its ARQs at once."""
 
 _CREATED, _UNBOUND_BEFORE, _SUSPECTS = "arqs", "arqs_before", "arqs_stray"  # notes
+_PROVIDERS: Final = "arqs_providers"  # note
 
 
 class AcceleratorsMissing(Conflict):
@@ -67,6 +71,26 @@ def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
         run.note(_UNBOUND_BEFORE, None)
         run.note(_CREATED, None)
     return pause
+
+
+def note_providers(api: ApiContext, run: AnyRun) -> None:
+    """Store the providers of the server's ARQs for `restore`, unless an earlier call has."""
+    if _PROVIDERS not in run.notes and (requests := api.accelerators.list_requests(run.subject)):
+        groups = {format_requester_id(arq["device_profile_group_id"]): [arq["device_rp_uuid"]] for arq in requests}
+        run.note(_PROVIDERS, groups)
+
+
+def restore(api: ApiContext, run: AnyRun, profile: str, project: str, node: str) -> Parked | None:
+    """Bind the server to the providers that `note_providers` has stored, if any. Only logs a failure to bind."""
+    if _PROVIDERS not in run.notes:
+        return None
+    request = json.dumps({"mappings": run.notes[_PROVIDERS]}).decode()
+    try:
+        outcome = bind(api, run, profile, project, Selection("", node, "", "", request))
+    except AcceleratorsNotBound as error:
+        LOG.warning("Server %s does not get its accelerators on %s back: %s", run.subject, node, error.text)
+        return None
+    return outcome if isinstance(outcome, Parked) else None
 
 
 def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:

@@ -4,8 +4,11 @@ import json
 
 import pytest
 
+from kilonova.compute.servers import resize
+from kilonova.core import states
 from kilonova.lab.faults.fencing import LabFencing
 from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.workflows.moves import batch_steps
 from tests.scenario import scheduler_commands
 from tests.scenario.lab_helpers import LAB, add_fault, clear_faults
 from tests.scenario.move_helpers import boot_on, get_status_and_host, service_of
@@ -132,12 +135,24 @@ def test_a_server_whose_evacuations_fail_alerts_until_it_runs_on_its_returned_ho
     assert (actions[0]["action"], locate(here, [server])) == ("reboot", [("ACTIVE", ONE)])
 
 
+def test_a_server_whose_only_room_is_on_a_broken_host_takes_room_elsewhere_later(here, command):
+    servers = add(here, ONE)
+    disable(here, THREE, FOUR)
+    add_fault(here, "driver-error", call="spawn", host=TWO)
+    fail(here, command)
+    assert f"has failed on {TWO}: " in wait_for(here, "incomplete")["servers"][0]["reason"]
+    disable(here, FOUR, status="enabled")
+    wait_for(here, "done")
+    assert (locate(here, servers), list_destinations(here)) == ([("ACTIVE", FOUR)], [TWO] * 5 + [FOUR])
+
+
 def test_a_cancelled_recovery_takes_no_more_room(here, command):
     servers, fillers = add(here, ONE, 2), add(here, TWO, 2, policy="off")
     disable(here, THREE, FOUR)
     fail(here, command)
     wait_for(here, "incomplete")
     assert command("ha", "cancel", ONE)[0] == 0
+    assert not any(member["awaits_room"] for member in get_recovery(here)["servers"])
     delete(here.admin, *fillers)
     here.advance(30)
     assert locate(here, servers) == [("ACTIVE", TWO), ("ACTIVE", ONE)]
@@ -284,3 +299,13 @@ def test_a_drain_avoids_a_host_that_has_harmed_a_server(here, command):
     code, text = command("host", "drain", ONE, "--parallel=1")
     assert (code, "harmed: 1" in text) == (1, True)
     assert sorted(locate(here, servers)) == [("ACTIVE", THREE), ("ACTIVE", FOUR), ("ERROR", TWO)]
+
+
+def test_a_drain_ends_when_moves_to_two_hosts_have_left_guests_crashed(here, command, monkeypatch):
+    add(here, ONE, 3, stopped=True)
+    monkeypatch.setattr(resize, "_ask_power_state", lambda _api, _server: states.CRASHED)
+    monkeypatch.setattr(batch_steps, "BUSY_TIMEOUT_S", 3)
+    assert command("host", "drain", ONE, "--parallel=1")[0] == 1
+    *harmed, last = here.admin.get(f"/hosts/{ONE}/batch", service=SERVICE)["batch"]["servers"]
+    assert len({member["harmed_by"] for member in harmed if member["host"] == member["harmed_by"]} - {None}) == 2
+    assert "to different hosts have harmed servers" in last["reason"]

@@ -6,11 +6,13 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace as changed
 
 from kilonova.compute import move_batches, rebalance, rebalance_plan
+from kilonova.compute.ha import modes
 from kilonova.compute.move_limits import ParallelAboveLimit
 from kilonova.compute.rebalance_plan import RebalanceRequest
 from kilonova.compute.settings import ComputeSettings
@@ -20,6 +22,7 @@ from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.context import Context
 from kilonova.db.queries import migrations, servers, takeover
 from kilonova.db.queries import move_batches as batch_rows
+from kilonova.virt.driver import GuestFailed
 from tests.workflows.cloud import QUOTAS, Cloud
 from tests.workflows.harness import Faults
 from tests.workflows.invariants import assert_stable
@@ -239,3 +242,22 @@ def test_nothing_is_rebalanced_during_a_takeover(clouds: Clouds) -> None:
         rebalance.start(cloud.api, ADMIN, SPREAD)
     cloud.rounds.run("rebalance")
     assert rebalance.find_latest(cloud.api) is None
+
+
+def test_the_schedule_waits_for_an_operator_after_a_move_has_harmed_a_server(clouds: Clouds, monkeypatch) -> None:
+    cloud = configured(clouds, rebalance_goal="spread", rebalance_interval=60)
+    add(cloud, 2)
+    monkeypatch.setattr(cloud.driver, "land", Mock(side_effect=GuestFailed(reason="no luck")))
+    rebalance.start(cloud.api, ADMIN, SPREAD)
+    cloud.run()
+    run_for(cloud, 70)
+    (finding,) = rebalancing.find(cloud.api, ReconcilerState())
+    assert (finding.repair, "have harmed servers" in finding.text) == (None, True)
+
+
+def test_a_planned_move_is_not_made_if_its_server_has_become_protected_since(cloud: Cloud) -> None:
+    add(cloud, 2)
+    rebalance.start(cloud.api, ADMIN, SPREAD)
+    modes.set_mode(cloud.api, ADMIN, "host", HOST, modes.RECOVER)
+    cloud.run()
+    assert (statuses(cloud), counts(cloud)) == (["done", "stays"], [2])

@@ -6,18 +6,18 @@ from dataclasses import replace
 import pytest
 
 from kilonova.compute.ha import modes, recoveries
+from kilonova.compute.ha.destinations import MAX_ATTEMPTS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import Context
 from kilonova.db import cell_schema
 from kilonova.db.queries import host_recoveries, migrations
 from kilonova.virt.driver import GuestFailed
-from kilonova.workflows.moves.recovery import MAX_ATTEMPTS
 from tests.workflows import move_requests
 from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.live_migration_settings import OTHER
 from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover, repeat
-from tests.workflows.scenarios import request_action, rescue
+from tests.workflows.scenarios import add_accelerators, request_action, rescue
 
 pytestmark = pytest.mark.slow(sample=15)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
@@ -195,3 +195,19 @@ def test_a_batch_of_an_earlier_release_recovers_the_server_that_its_failed_attem
         connection.execute(cell_schema.instances.update().values(vm_state="error"))
     cloud.run()
     assert (get_progress(cloud).recovery.status, describe(cloud, [server])) == ("done", [("active", True)])
+
+
+def test_a_server_has_the_accelerators_of_its_host_again_after_failed_evacuations(cloud):
+    (server,) = on_host(add_accelerators(cloud), flavor_ref="fpga", networks="none", metadata=REBUILD)
+
+    def list_devices():
+        requests = cloud.api.accelerators.list_requests(server)
+        return sorted((arq["device_rp_uuid"], arq["hostname"], arq["state"]) for arq in requests)
+
+    before, cloud.bad_hosts = list_devices(), set(cloud.driver.hosts())
+    recover(cloud)
+    cloud.run()
+    assert (bool(before), get_progress(cloud).servers[0].attempts, list_devices()) == (True, MAX_ATTEMPTS, before)
+    cloud.bad_hosts = set()
+    repeat(cloud)
+    assert describe(cloud, [server]) == [("active", True)]
