@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 
 from kilonova.bus import calls
 from kilonova.bus.calls import Events, WakeWorkflow
-from kilonova.bus.interface import Bus, Handler, NoConsumer
+from kilonova.bus.interface import BrokerUnavailable, Bus, Handler, NoConsumer
 from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.cells.cell_databases import API
 from kilonova.core.concurrency.background_queue import BackgroundQueue
@@ -41,6 +41,7 @@ class CellBuses:
         self._lock = threading.Lock()
         self._opening: dict[str, threading.Lock] = {}
         self._opened: dict[str, Bus] = {}
+        self._failures: dict[str, BrokerUnavailable] = {}  # of the latest attempt to open each URL that failed
         self._wakeups: dict[str | None, BackgroundQueue[Callable[[], None]]] = {}
 
     def connect(self) -> None:
@@ -82,9 +83,16 @@ class CellBuses:
             return self._own
         with self._lock:
             opening = self._opening.setdefault(address, threading.Lock())
+            known_failure = self._failures.get(address)
         with opening:  # a lock per URL, so that an unreachable broker delays only its own cells
             if address not in self._opened:
-                self._opened[address] = self._open(address)
+                if (failure := self._failures.get(address)) is not known_failure:
+                    raise BrokerUnavailable from failure  # the threads that have waited share one timeout
+                try:
+                    self._opened[address] = self._open(address)
+                except BrokerUnavailable as error:
+                    self._failures[address] = error
+                    raise
             return self._opened[address]
 
     def _get_wakeups(self, address: str | None) -> BackgroundQueue[Callable[[], None]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -135,3 +136,30 @@ def test_closing_closes_every_bus(buses: CellBuses, heard: dict[str, RecordingBu
     buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
     buses.close()
     assert all(bus.closed for bus in heard.values())
+
+
+@pytest.mark.integration
+def test_threads_that_wait_for_a_silent_broker_share_one_timeout():
+    waiting, lock, attempts = [], threading.Lock(), []
+
+    class Lock:
+        def __enter__(self):
+            waiting.append(1)
+            lock.acquire()
+
+        def __exit__(self, *_):
+            lock.release()
+
+    def time_out(url):
+        attempts.append(url)
+        wait_until(lambda: len(waiting) >= 4)
+        raise BrokerUnavailable
+
+    buses = CellBuses(None, time_out, lambda _cell: "url", lambda _agent: None)
+    buses._opening["url"] = Lock()
+    with ThreadPoolExecutor(4) as pool:
+        errors = [future.exception() for future in [pool.submit(buses.get_bus, "cell") for _ in range(4)]]
+    assert ([type(error) for error in errors], len(attempts)) == ([BrokerUnavailable] * 4, 1)
+    with pytest.raises(BrokerUnavailable):
+        buses.get_bus("cell")
+    assert len(attempts) == 2
