@@ -16,6 +16,7 @@ class NoConsumer(Unavailable):
     """The message could not be delivered: no RPC server consumes the topic or has the address."""
 
     code, message = "nobody_serves", "No {topic} answers at {address}."
+    is_outage = True
     _RECEIVER = "the server that got "
 
     @classmethod
@@ -33,12 +34,14 @@ class RpcTimeout(Unavailable):
     """The RPC call was sent, but no reply arrived in time. It may still have been executed."""
 
     code, message = "no_answer", "The {topic} did not answer {name} in {seconds} seconds."
+    is_outage = True
 
 
 class BrokerUnavailable(Unavailable):
     """Communication with the broker failed after all retries. It is unknown whether a reply was lost."""
 
     code, message = "no_broker", "The message broker cannot be reached."
+    is_outage = True
 
 
 class BrokerUnreachable(BrokerUnavailable):

@@ -24,6 +24,7 @@ CONCURRENT_UPDATE = "placement.concurrent_update"
 
 class RemoteUnavailable(Unavailable):
     code, message = "remote_unavailable", "The {service} service does not answer: {reason}"
+    is_outage = True
 
 
 class RemoteBusy(RemoteUnavailable, TryAgain):
@@ -39,6 +40,7 @@ class RemoteUnauthorized(RemoteUnavailable):
     """
 
     code, message = "remote_unauthorized", "The {service} service does not accept the token: {reason}"
+    is_outage = False
 
 
 class RemoteInvalid(Invalid):

@@ -82,9 +82,13 @@ class Unsupported(KilonovaError):
 
 
 class Unavailable(KilonovaError):
-    """A required service is unreachable: 503."""
+    """A required service is unreachable: 503.
+
+    is_outage: the service may be restarting or failing over, so every operation responds with 503 and Retry-After.
+    """
 
     status, code, message = 503, "unavailable", "A service that is needed does not answer."
+    is_outage = False
 
 
 class TryAgain(Unavailable):

@@ -31,11 +31,14 @@ class ValueUnstorable(Invalid):
 
 
 def handle_domain_error(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
-    """Return the response to a domain error. A status that the operation does not declare becomes a 500."""
+    """Return the response to a domain error. An undeclared status becomes a 500, except after an outage."""
     operation = _describe_operation(request)
     if isinstance(error, TryAgain) and (retry_error := database_unavailable.to_retry_error(error, operation)):
         return _format_try_again(request, retry_error)
     status = next((code for kind, code in request.op.faults.items() if isinstance(error, kind)), error.status)
+    if isinstance(error, Unavailable) and error.is_outage and status == 503:
+        LOG.error("%s failed: %s", operation, error.text)
+        return _format_try_again(request, error)
     if status not in request.compiled.statuses and not isinstance(error, VersionUnsupported):
         if not isinstance(error, Unavailable):
             text = "%s returned status %s, which its Op does not declare: %s"
@@ -72,7 +75,7 @@ def _format_error(request: AnyRequest, error: KilonovaError, status: int) -> Err
     return request.app.service.error_format.format_fault(status, error.text, request.environ, error)
 
 
-def _format_try_again(request: AnyRequest, error: TryAgain) -> ErrorResponse:
+def _format_try_again(request: AnyRequest, error: Unavailable) -> ErrorResponse:
     status, headers, body = _format_error(request, error, error.status)
     return status, (*headers, *database_unavailable.RETRY_AFTER), body
 

@@ -89,11 +89,10 @@ def test_a_cloud_without_an_accelerator_service_refuses_the_flavor(tmp_path: Pat
 
 @pytest.mark.integration
 def test_an_unreachable_accelerator_service_is_reported_like_any_other(tmp_path: Path) -> None:
-    """Compute's contract has no 503 for it; the scheduler's has."""
     config = "[cyborg]\nendpoint_override = http://127.0.0.1:9/\n"
     with start_cloud(tmp_path / "state", hosts=1, config=config) as here:
         values = {"name": "s", "flavorRef": flavor(here, "fpga"), "imageRef": image(here.demo), "networks": "none"}
-        said = here.demo.at("2.37").refused(500, "POST", "/servers", {"server": values})
+        said = here.demo.at("2.37").refused(503, "POST", "/servers", {"server": values})
         assert said.startswith("The accelerator service does not answer: ")
         asked = {"capacity": {"flavor": values["flavorRef"]}}
         assert here.admin.request("POST", "/capacity", asked, service=SCHEDULER).status == 503

@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+from kilonova.bus.interface import BrokerUnavailable, NoConsumer, RpcTimeout
+from kilonova.clients.rest import RemoteUnauthorized, RemoteUnavailable
 from kilonova.core.errors import Conflict, Forbidden, NotFound, Unavailable, Unsupported
 from kilonova.http.fields import Field, Int, Obj, Param, Query, Str
 from kilonova.http.operation import AnyOp, AnyRequest, Op, Response
@@ -267,9 +269,16 @@ def test_what_a_deployment_cannot_do_is_no_error_in_the_log(caplog: pytest.LogCa
     assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
-def test_an_unreachable_service_is_a_500_unless_the_operation_declares_503() -> None:
+def test_a_lasting_lack_of_a_service_is_a_500_unless_the_operation_declares_503() -> None:
     assert failing(Unavailable("Images do not answer.")).status == 500
     assert failing(Unavailable("Images do not answer."), errors=(503,)).status == 503
+    assert failing(RemoteUnauthorized(service="volume", reason="wrong password")).status == 500
+
+
+@pytest.mark.parametrize("kind", [RemoteUnavailable, NoConsumer, RpcTimeout, BrokerUnavailable])
+def test_the_outage_of_another_service_is_a_503_that_invites_a_retry(kind) -> None:
+    response = failing(kind("It restarts."))
+    assert (response.status, dict(response.headers)["Retry-After"]) == (503, "3")
 
 
 # -- answers ---------------------------------------------------------------------------------------------------------
