@@ -59,6 +59,7 @@ class Choice(NamedTuple):
     reason: str | None = None
     spec: RequestSpec | None = None
     loses_protection: bool = False
+    needs_files: bool = False
 
     @property
     def group(self) -> str | None:
@@ -75,8 +76,12 @@ def choose(api: ApiContext, ctx: Context, demand: Demand) -> dict[str, Choice]:
     specs, all_modes = _build_specs(api, demand), modes.load(api.cells.api)
     members = _sort(demand, specs)
     tried = frozenset(host for member in demand.members for host in (*member.failed_on, *member.refused_by))
+    database, doubtful = api.cells.database(demand.cell), tried | demand.late_hosts
+    with_files = {
+        uuid for uuid, one in demand.servers.items() if protection.needs_its_files(api.settings, database, one)
+    }
     rules = {
-        member.server: _build_rule(api, demand, all_modes, member, tried | demand.late_hosts)
+        member.server: _build_rule(api, demand, all_modes, member, doubtful, needs_files=member.server in with_files)
         for member in members
         if member.server in specs
     }
@@ -87,7 +92,8 @@ def choose(api: ApiContext, ctx: Context, demand: Demand) -> dict[str, Choice]:
         if planned is None or (spec := specs.get(member.server)) is None:
             choices[member.server] = Choice(None, migration_setup.NO_REQUEST_SPEC)
         elif (host := planned.hosts.get(member.server)) is not None:
-            choices[member.server] = Choice(host, None, spec, rules[member.server].get_penalty(host)[-1])
+            is_unprotected = rules[member.server].get_penalty(host)[-1]
+            choices[member.server] = Choice(host, None, spec, is_unprotected, member.server in with_files)
         else:
             choices[member.server] = Choice(None, planned.reasons[member.server] + _describe_excluded(member), spec)
     return choices
@@ -126,7 +132,13 @@ def _sort(demand: Demand, specs: Mapping[str, RequestSpec]) -> list[Member]:
 
 
 def _build_rule(
-    api: ApiContext, demand: Demand, all_modes: modes.Modes, member: Member, doubtful: frozenset[str]
+    api: ApiContext,
+    demand: Demand,
+    all_modes: modes.Modes,
+    member: Member,
+    doubtful: frozenset[str],
+    *,
+    needs_files: bool,
 ) -> HostRule:
     """Return the hosts that a server may get. The last preference is that for its protection."""
     server, database = demand.servers[member.server], api.cells.database(demand.cell)
@@ -140,7 +152,7 @@ def _build_rule(
         Preference(doubtful, avoided=True),
         none if protecting is None else Preference(protecting),
     )
-    if peers is not None and protection.needs_its_files(api.settings, database, server):
+    if peers is not None and needs_files:
         return HostRule(peers - set(demand.failed_hosts), _NO_PEER, preferences)
     return HostRule(preferences=preferences)
 

@@ -37,7 +37,7 @@ class Member(msgspec.Struct, frozen=True):
     awaits_room: in a recovery, no host accepts it at present, and it is evacuated as soon as one does.
     failed_on, refused_by: in a recovery, the hosts on which its evacuation has failed, and those that lack its files.
     failure: in a recovery, why its last evacuation has failed.
-    group: in a recovery, its affinity group, once it has started to move.
+    group: in a recovery, its affinity group, once a plan has found it a host.
     loses_protection: its destination does not protect it against host failures, as its source did.
     host, vm_state: where it was, and in which state, when its migration ended.
     harmed_by: the destination of a migration after which it was in ERROR, or did not run.

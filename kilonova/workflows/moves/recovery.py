@@ -45,13 +45,11 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.moves import batch_steps
+from kilonova.workflows.moves import batch_steps, recovery_order
 from kilonova.workflows.moves.batch_steps import BatchRun
 
 _TRIES: Final = 30  # a quarter of an hour: if this workflow gives up, the servers stay down
 _SOON_S, _POLL_S, _PLAN_S = 0.1, 0.5, 2.0
-_PRECEDENCE_S: Final = 120.0
-"""Seconds for which an evacuation delays less important ones, which could take the room that its retry would need."""
 
 _Starts = dict[str, tuple[Server, Move]]
 
@@ -196,12 +194,7 @@ def _check_departed(api: ApiContext, run: BatchRun, member: Member, server: Serv
         fault = servers.get_faults(api.cells.database(run.database), [server.uuid]).get(server.uuid)
         reason = f"It has left the host, but is in ERROR. {fault.message if fault else ''}".strip()
         return replace(member, status="stays", reason=reason)
-    return member if _awaits_retry(api, member) else replace(member, reason=None)
-
-
-def _awaits_retry(api: ApiContext, member: Member) -> bool:
-    failed_at = member.busy_since if member.attempts or member.failed_on else None
-    return failed_at is not None and clock.age(failed_at) < api.settings.recovery_retry_interval
+    return member if recovery_order.awaits_retry(api, member) else replace(member, reason=None)
 
 
 def _select(api: ApiContext, run: BatchRun, now: _Situation, members: list[Member]) -> _Starts:
@@ -215,19 +208,14 @@ def _select(api: ApiContext, run: BatchRun, now: _Situation, members: list[Membe
         if server.host != member.source and not member.reason
     }
     needing = {one.uuid: one for _, one in waiting if one.host == now.batch.host and not _find_task(now, one)}
-    first = min((get_rank(member) for member in moving if _has_precedence(api, member, None)), default=None)
-    is_due = any(
-        member.server in needing
-        and (first is None or get_rank(member) <= first)
-        and not (member.awaits_room and moving)
-        for member in members
-    )
-    if slots > 0 and is_due:
+    unblocked = (member for member in recovery_order.list_unblocked(members) if member.server in needing)
+    if slots > 0 and any(not (member.awaits_room and moving) for member in unblocked):
         planned = plan.make(api, run.ctx, run.database, now.batch.host, members, needing)
         members[:] = [_apply(api, each, planned.choices.get(each.server)) for each in members]
-        for member, host in _list_next(api, members, planned):
-            server = needing[member.server]
-            ready[server.uuid] = server, _build_move(api, run, server, member, host, planned.fenced)
+        for member in recovery_order.list_next(api, (*members, *planned.rivals), planned.choices):
+            if server := needing.get(member.server):
+                move = _build_move(api, server, member, planned.choices[server.uuid], planned.fenced)
+                ready[server.uuid] = server, move
     return dict(list(ready.items())[: max(0, slots)])
 
 
@@ -240,41 +228,19 @@ def _apply(api: ApiContext, member: Member, choice: Choice | None) -> Member:
     if choice.host is None:
         return replace(member, reason=choice.reason, awaits_room=True, loses_protection=False)
     member = replace(member, group=choice.group, loses_protection=choice.loses_protection)
-    return member if _is_delayed(api, member, choice.host) else replace(member, reason=None, awaits_room=False)
+    if recovery_order.is_delayed(api, member, choice.host):
+        return member
+    return replace(member, reason=None, awaits_room=False)
 
 
-def _is_delayed(api: ApiContext, member: Member, host: str) -> bool:
-    """Return whether a server waits for `retry_interval`. Another host than those that have failed is tried at once."""
-    return (host in member.failed_on or len(member.failed_on) >= MAX_ATTEMPTS) and _awaits_retry(api, member)
-
-
-def _has_precedence(api: ApiContext, member: Member, choice: Choice | None) -> bool:
-    """Return whether less important servers wait for this one: it is being evacuated, or is about to be."""
-    if member.status == "moving":
-        return member.busy_since is None or clock.age(member.busy_since) < _PRECEDENCE_S
-    host = choice.host if choice and member.status == "waiting" and not member.awaits_room else None
-    return host is not None and not _is_delayed(api, member, host)
-
-
-def _list_next(api: ApiContext, members: Sequence[Member], planned: plan.Plan) -> list[tuple[Member, str]]:
-    """Return the servers that may start now, with their destinations."""
-    choices = planned.choices
-    ahead = [each for each in (*members, *planned.rivals) if _has_precedence(api, each, choices.get(each.server))]
-    first, own = min(map(get_rank, ahead), default=None), {member.server for member in members}
-    starting = (each for each in ahead if each.server in own and each.status == "waiting" and get_rank(each) == first)
-    return [(member, choices[member.server].host or "") for member in starting]
-
-
-def _build_move(
-    api: ApiContext, run: BatchRun, server: Server, member: Member, host: str, fenced: tuple[str, ...]
-) -> Move:
+def _build_move(api: ApiContext, server: Server, member: Member, choice: Choice, fenced: tuple[str, ...]) -> Move:
     """Return the parameters of a server's evacuation. A host without its disks refuses it, if it needs them."""
     return Move(
         ids.new_uuid(),
-        host,
+        choice.host,
         stopped=member.stopped,
         root_image=find_shelved_image(api, server),
-        on_shared_storage=protection.needs_its_files(api.settings, api.cells.database(run.database), server) or None,
+        on_shared_storage=choice.needs_files or None,
         failed_hosts=fenced if member.group else (),
     )
 

@@ -58,6 +58,11 @@ def add(here, host, count=1, *, policy="rebuild", priority=50, stopped=False, gr
     return servers
 
 
+def create_group(here):
+    body = {"server_group": {"name": "g", "policies": ["affinity"]}}
+    return here.admin.ok("POST", "/os-server-groups", body)["server_group"]["id"]
+
+
 def disable(here, *hosts, status="disabled"):
     for host in hosts:
         here.admin.at("2.53").ok("PUT", service_of(here, host), {"status": status})
@@ -181,8 +186,7 @@ def test_room_goes_by_priority_among_hosts_that_fail_together(here, command, del
 
 
 def test_an_affinity_group_goes_to_a_host_with_room_for_all_of_it_or_waits(here, command):
-    body = {"server_group": {"name": "g", "policies": ["affinity"]}}
-    members = add(here, ONE, 2, group=here.admin.ok("POST", "/os-server-groups", body)["server_group"]["id"])
+    members = add(here, ONE, 2, group=create_group(here))
     single = add(here, ONE, priority=10)
     fillers = {host: add(here, host, 2, policy="off") for host in (TWO, THREE, FOUR)}
     plan = get_plan(command)
@@ -196,6 +200,16 @@ def test_an_affinity_group_goes_to_a_host_with_room_for_all_of_it_or_waits(here,
     assert [get_plan(command)[member]["destination"] for member in members] == [free, free]
     wait_for(here, "done")
     assert locate(here, members) == [("ACTIVE", free)] * 2
+
+
+def test_an_affinity_group_is_not_split_by_a_host_that_refuses_one_member(here, command, monkeypatch):
+    share_files(monkeypatch, ONE, TWO)
+    group = create_group(here)
+    members = add(here, ONE, group=group, priority=90) + add(here, ONE, group=group, policy="restart")
+    add(here, TWO, policy="off")
+    fail(here, command, ONE, "--shared-storage")
+    wait_for(here, "done")
+    assert (locate(here, members), len(list_destinations(here))) == ([("ACTIVE", TWO)] * 2, 4)
 
 
 @pytest.mark.parametrize("by_aggregate", [True, False])
