@@ -24,18 +24,23 @@ from tests.workflows.faulty_services import CloudSources
 
 HOSTS = generate_host_names(7)
 """Two of them are within `max_silent_percent`, and three are not."""
-STARTUP_DELAY = 70.0
+STARTUP_DELAY, DOWN_TIME = 70.0, 60.0
+SERVER_MB = 192
 
 
 @dataclass
 class Machine:
-    """A host. cut: nothing reaches it. no_broker: it only fails to reach the broker. since: its last return."""
+    """A host. cut: nothing reaches it. no_broker: it only fails to reach the broker. since: its last return.
+
+    responded_at: when it last responded to a check while its agent was killed.
+    """
 
     name: str
     on: bool = True
     cut: bool = False
     no_broker: bool = False
     since: float = 0.0
+    responded_at: float = float("-inf")
     devices: tuple[str, ...] = ("works",)
 
     @property
@@ -57,6 +62,9 @@ class WatchedHypervisors(Hypervisors):
     def land(self, host, server, migration, handover):
         with self._watched():
             return super().land(host, server, migration, handover)
+
+    def has_shared_files(self, host, _server):
+        return host in self.cloud.sharing
 
     @contextmanager
     def _watched(self):
@@ -129,6 +137,8 @@ class FenceDevice:
         cloud.fenced.append(machine.name)
         if machine.responds and cloud.runner.seconds - machine.since > CHECK_VALID_S:
             cloud.violations.append(f"at {cloud.runner.seconds:.1f} s the reachable host {machine.name} is fenced")
+        if cloud.runner.seconds - machine.responded_at < DOWN_TIME:
+            cloud.violations.append(f"at {cloud.runner.seconds:.1f} s {machine.name} is fenced soon after a response")
         cloud.runner.sleep(60 if self.name == "hangs" else cloud.runner.random.uniform(0.1, 4))
         if self.name != "works":
             raise FencingFailed(reason=f"The device {self.name}.")
@@ -139,9 +149,13 @@ class FenceDevice:
 
 @dataclass
 class FailingCloud(SimulatedCloud):
-    """The cloud, which is also the conductors' `Fencing`. memory: the MiB of hosts that are smaller than usual."""
+    """The cloud, which is also the conductors' `Fencing`.
 
-    memory: dict[str, int] = field(default_factory=dict, kw_only=True)
+    slots: for how many servers the hosts have room that are smaller than usual. sharing: the hosts on one NFS share.
+    """
+
+    slots: dict[str, int] = field(default_factory=dict, kw_only=True)
+    sharing: tuple[str, ...] = field(default=(), kw_only=True)
 
     def __post_init__(self):
         self.machines = {host: Machine(host) for host in HOSTS}
@@ -151,7 +165,8 @@ class FailingCloud(SimulatedCloud):
         super().__post_init__()
         self.bus = QueueingBus(self)
         self.driver.close()
-        settings = SimulatedSettings(named_hosts=tuple(f"{host}::{self.memory.get(host, '')}:" for host in HOSTS))
+        memory = {host: 513 + SERVER_MB * count for host, count in self.slots.items()}  # 512 MiB are reserved
+        settings = SimulatedSettings(named_hosts=tuple(f"{host}::{memory.get(host, '')}:" for host in HOSTS))
         self.driver = WatchedHypervisors(str(self.folder / "guests.db"), None, settings, CloudSources(self))
         self.hypervisors, self.driver.cloud, self.driver.look_each = self.driver, self, 1e6
         assign_to_offline_agent(self.files["cell1"], "agent-1", HOSTS, clock.after(-3600))
@@ -197,7 +212,7 @@ class FailingCloud(SimulatedCloud):
         machine = self.machines[host]
         if not machine.responds:
             machine.since = self.runner.seconds
-        machine.on, machine.cut, machine.no_broker = True, False, False
+        machine.on, machine.cut, machine.no_broker, machine.responded_at = True, False, False, float("-inf")
         self.processes[host].stalled_until = 0
         if self.processes[host].alive:
             self.bus.deliver_queued(host)
@@ -206,6 +221,8 @@ class FailingCloud(SimulatedCloud):
     def check(self, host, _address):
         if not self.machines[host].responds:
             self.runner.sleep(3)
+        if self.machines[host].responds and not self.processes[host].alive:
+            self.machines[host].responded_at = self.runner.seconds
         return "It responds." if self.machines[host].responds else None
 
     def list_devices(self, host):

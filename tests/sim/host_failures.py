@@ -11,6 +11,7 @@ from kilonova.compute.settings import ComputeSettings
 from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.errors import KilonovaError
+from tests.sim import recovery_rules
 from tests.sim.cloud import CONDUCTORS, FaultRates
 from tests.sim.failing_hosts import HOSTS, STARTUP_DELAY, FailingCloud
 from tests.sim.run import run_seed, wait_for_workflows
@@ -21,11 +22,13 @@ from tests.workflows.cloud import QUOTAS
 from tests.workflows.harness import live_rows
 from tests.workflows.invariants import get_live_servers
 from tests.workflows.live_migration_scenarios import migrate_live
-from tests.workflows.scenarios import attach_interface, boot, from_volume, remove, request_action
+from tests.workflows.scenarios import attach_interface, boot, from_volume, remove, request_action, server_group
 
 FIRST, SECOND = HOSTS[:2]
 SETTINGS = ComputeSettings(quotas=QUOTAS, shelved_offload_time=-1, resume_guests_state_on_host_boot=True)
 _DEAD = ("power", "partition")
+_AFTER_RESPONSES = ("blips", "late power")
+"""Failures of a host whose agent was killed long before: short losses of its network, or that of its power."""
 _ALIVE = ("killed", "frozen", "no_broker")
 _OUTAGES = ("rack", "broker", "database")
 _DEVICES = (("works",),) * 4 + (("fails", "works"), ("hangs", "works"), ("fails", "hangs"), ())
@@ -48,9 +51,12 @@ seen = Counter()
 class Plan:
     """The scenario of one seed. Times are seconds after the servers were built.
 
-    failures: (kind, host, start, duration or None). room: for how many servers the other hosts have room, if few.
+    failures: (kind, host, start, duration or None). slots: for how many servers small hosts have room.
     reboot_after: seconds after which a fenced host boots again, if it does. requests: (time, name, server's number).
     conductor_faults: (time, conductor, "kill" or "stall", duration).
+    priorities: of the protected servers. affinity: the first two are a group. broken: hosts that start no guest.
+    sharing: the hosts with the disks of the second server, which needs them. is_declared: not only for the first.
+    freed_at: when a server on the last host is deleted.
     """
 
     seed: int
@@ -58,11 +64,17 @@ class Plan:
     restless: float
     failures: tuple
     devices: tuple
-    room: int | None
+    slots: dict
     reboot_after: float | None
     requests: tuple
     conductor_faults: tuple
     troubles: FaultRates
+    priorities: tuple
+    affinity: bool
+    broken: tuple
+    sharing: tuple
+    is_declared: bool
+    freed_at: float
 
 
 def build_plan(seed):
@@ -77,6 +89,8 @@ def build_plan(seed):
         failures.append(fail(chance.choice(_DEAD * 2 + _ALIVE), SECOND))
     if chance.random() < 0.12:
         failures = [(chance.choice(_OUTAGES), "", 5.0, chance.uniform(70, 200))]
+    elif chance.random() < 0.12:
+        failures = [(chance.choice(_AFTER_RESPONSES), FIRST, 5.0, None)]
     requests = tuple(
         (chance.choice((failures[0][2] + chance.uniform(-1, 0.3), chance.uniform(0, 90))), name, chance.randrange(3))
         for name in chance.choices(list(_REQUESTS), k=chance.randint(0, 3))
@@ -85,19 +99,30 @@ def build_plan(seed):
         (chance.uniform(60, 85), chance.choice(conductors), chance.choice(("kill", "stall")), chance.uniform(1, 70))
         for _ in range(chance.choice((0, 0, 1, 2)))
     )
+    slots = {host: chance.choice((0, 0, 0, 1, 1, 2)) for host in HOSTS[2:-1]} | {SECOND: 1, HOSTS[-1]: 1}
     slow = chance.choice((0.0, 0.3))
-    return Plan(
+    plan = Plan(
         seed,
         conductors,
         chance.choice((0.1, 0.5, 0.9)),
         tuple(failures),
         chance.choice(_DEVICES),
-        chance.choice((None,) * 6 + (0, 2)),
+        chance.choice(({}, slots)),
         chance.choice((None, chance.uniform(0, 5), chance.uniform(5, 100))),
         requests,
         faults,
         FaultRates(slow_commands=slow, late_casts=slow, doubled_casts=chance.choice((0.0, 0.2))),
+        tuple(chance.choices((0, 1), k=4)),
+        chance.random() < 0.3,
+        tuple(chance.sample(HOSTS[2:-1], chance.choice((0, 0, 1, 2)))),
+        chance.choice(((), (FIRST, *chance.sample(HOSTS[2:], 2)))),
+        chance.random() < 0.7,
+        chance.uniform(50, 150),
     )
+    if seed % 4 < 3:
+        return plan
+    failures = tuple(("power", host, chance.uniform(2, 12), None) for host in (FIRST, SECOND))  # which compete for room
+    return replace(plan, failures=failures, slots=slots, reboot_after=None, requests=())
 
 
 def simulate(seed, *, is_traced=False):
@@ -105,22 +130,25 @@ def simulate(seed, *, is_traced=False):
 
 
 def _run(runner, plan, folder, _journal):
-    memory = {}
-    if plan.room is not None:  # 512 MiB are reserved, and a server has 192
-        memory = {host: 513 + 192 * (index < plan.room) for index, host in enumerate(HOSTS[2:])} | {SECOND: 513 + 192}
-    cloud = FailingCloud(folder, SETTINGS, runner=runner, memory=memory)
+    cloud = FailingCloud(folder, SETTINGS, runner=runner, slots=plan.slots, sharing=plan.sharing)
     try:
         servers, stopped = _prepare(cloud, plan)
-        cloud.troubles = replace(plan.troubles)
+        cloud.troubles, cloud.bad_hosts = replace(plan.troubles), set(plan.broken)
         for worker in _schedule(cloud, plan, servers):
             worker.join()
         cloud.troubles = FaultRates()
         _wait_for_recoveries(cloud)
+        if any(member.awaits_room for progress in _list_latest(cloud).values() for member in progress.servers):
+            runner.sleep(2 * SETTINGS.recovery_retry_interval)
+            _wait_for_recoveries(cloud)
         assert not cloud.violations, cloud.violations
         _check_servers(cloud, plan, servers, stopped)
+        seen.update(recovery_rules.check_at_rest(cloud, plan, servers, _list_latest(cloud)))
+        cloud.bad_hosts = set()
         for host in HOSTS:
             cloud.repair(host)
         runner.sleep(75)  # the agents return, and reconcilers resume their guests
+        recovery_rules.await_all_running(cloud, plan, servers)
         wait_for_workflows(cloud)
         assert not cloud.violations, cloud.violations
         assert not cloud.driver.list_running().get(stopped), "a stopped server was started"
@@ -129,22 +157,29 @@ def _run(runner, plan, folder, _journal):
 
 
 def _prepare(cloud, plan):
-    """Start the cloud with four servers on the first host, of which one is stopped, and one on the second."""
+    """Start the cloud with four servers on the first host, of which one is stopped, and one on the second and last."""
     for name in ("api", "scheduler", *plan.conductors, *HOSTS):
         cloud.start(name)
     cloud.runner.sleep(STARTUP_DELAY - 55)
-    servers = []
-    for number, host in enumerate((FIRST, FIRST, SECOND, FIRST, FIRST)):
-        metadata = {"kilonova:ha": "rebuild" if number < 4 else "off", "kilonova:ha_priority": str(number % 2)}
+    servers, hints = [], {"group": [server_group(cloud, "affinity")]} if plan.affinity else {}
+    for number, host in enumerate((FIRST, FIRST, SECOND, FIRST, FIRST, HOSTS[-1])):
+        metadata = {"kilonova:ha": "off"}
+        if number < 4:
+            policy = "restart" if number == 1 and plan.sharing else "rebuild"
+            metadata = {"kilonova:ha": policy, "kilonova:ha_priority": str(plan.priorities[number])}
         more = {"devices": from_volume()} if number == 0 else {"networks": "none"}
+        more |= {"hints": hints} if number < 2 else {}
         servers += boot(cloud, metadata=metadata, availability_zone=f"nova:{host}", may_force_host=True, **more)
     wait_for_workflows(cloud)
     request_action(cloud, servers[3], "os-stop")
     wait_for_workflows(cloud)
-    assert len(cloud.driver.list_running()) == 4
+    assert len(cloud.driver.list_running()) == 5
     for machine in cloud.machines.values():
         machine.devices = plan.devices
-        modes.set_mode(cloud.api, service_context(overwrite=False), "host", machine.name, modes.RECOVER)
+        is_shared = machine.name in (plan.sharing if plan.is_declared else plan.sharing[:1])
+        modes.set_mode(
+            cloud.api, service_context(overwrite=False), "host", machine.name, modes.RECOVER, shared_storage=is_shared
+        )
     return servers, servers[3]
 
 
@@ -156,6 +191,7 @@ def _schedule(cloud, plan, servers):
         cloud.on_fenced = lambda host: later(plan.reboot_after + 2, partial(cloud.repair, host))
     return [
         later(100, lambda: None),
+        later(plan.freed_at, partial(_request, cloud, "delete", servers[5])),
         *(later(start, partial(_fail, cloud, kind, host, seconds)) for kind, host, start, seconds in plan.failures),
         *(later(at, partial(_request, cloud, name, servers[number])) for at, name, number in plan.requests),
         *(later(at, partial(_disturb, cloud, *fault)) for at, *fault in plan.conductor_faults),
@@ -167,6 +203,8 @@ def _fail(cloud, kind, host, seconds):
     runner.note(current(), f"FAIL {kind} {host}")
     if kind in _OUTAGES:
         return _fail_everywhere(cloud, kind, seconds)
+    if kind in _AFTER_RESPONSES:
+        return _fail_after_responses(cloud, kind, host)
     if kind == "power":
         cloud.switch_off(host)
     elif kind == "killed":
@@ -180,6 +218,20 @@ def _fail(cloud, kind, host, seconds):
         if kind == "power" or cloud.machines[host].on:
             cloud.repair(host)
     return None
+
+
+def _fail_after_responses(cloud, kind, host):
+    runner, machine = cloud.runner, cloud.machines[host]
+    cloud.kill(host)
+    runner.sleep(runner.random.uniform(260, 280))  # until each conductor is past its faults and its startup_delay
+    for _ in range(2 if kind == "blips" else 0):
+        machine.cut = True
+        runner.sleep(runner.random.uniform(5, 55))
+        machine.cut, machine.since = False, runner.seconds
+        runner.sleep(30)
+    if kind == "late power":
+        cloud.switch_off(host)
+        runner.sleep(30)
 
 
 def _fail_everywhere(cloud, kind, seconds):
@@ -250,10 +302,11 @@ def _check_servers(cloud, plan, servers, stopped):
     """Assert that each protected server runs, or is named with a reason that the scenario explains."""
     latest, running, live = _list_latest(cloud), cloud.driver.list_running(), get_live_servers(cloud)
     seen.update({event.status for progress in latest.values() for event in progress.recovery.events})
-    dead = {host for kind, host, _, _ in plan.failures if kind in _DEAD}
+    dead = {host for kind, host, _, _ in plan.failures if kind in (*_DEAD, "late power")}
     assert set(cloud.fenced) <= dead, f"fenced: {cloud.fenced}"
     assert not running.get(stopped), "a stopped server was started"
     assert live[servers[4]][1].host == FIRST, "an unprotected server was evacuated"
+    is_scarce = plan.slots or (plan.sharing and set(plan.sharing[1:]) <= set(plan.broken))
     disturbed = {servers[number] for _, name, number in plan.requests if name not in ("plug",)}
     for uuid in set(servers[:4]) & live.keys():
         server = live[uuid][1]
@@ -261,7 +314,7 @@ def _check_servers(cloud, plan, servers, stopped):
         if progress is not None and progress.current and progress.recovery.status in ("done", "incomplete"):
             (member,) = (member for member in progress.servers if member.server == uuid)
             assert (member.status, bool(member.reason)) == ("stays", True), member
-            assert plan.room is not None or server.vm_state == states.SHELVED, member
+            assert is_scarce or server.vm_state == states.SHELVED, member
             seen["named with a reason"] += 1
         elif server.host and cloud.is_consuming(server.host) and uuid not in disturbed and server.host != FIRST:
             is_moved = server.host != SECOND or uuid != servers[2]
@@ -269,4 +322,4 @@ def _check_servers(cloud, plan, servers, stopped):
             assert not is_moved or (server.vm_state, running.get(uuid)) == expected, (server.vm_state, uuid, latest)
             seen["recovered"] += is_moved
         elif server.host in dead and not cloud.is_consuming(server.host):
-            assert plan.room is not None or server.vm_state == states.SHELVED, f"{uuid} is left: {progress}"
+            assert is_scarce or server.vm_state == states.SHELVED, f"{uuid} is left: {progress}"

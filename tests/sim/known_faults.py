@@ -8,12 +8,18 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any, Final
 from unittest.mock import Mock, patch
 
+import msgspec
+
 from kilonova.agent.evacuated_guests import EvacuatedGuests
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.ha import destinations, leftovers, plan
+from kilonova.compute.ha.modes import Modes
+from kilonova.compute.ha.recoveries import Progress
 from kilonova.compute.servers import action_start, actions
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.storage import volume_attachments
+from kilonova.conductor.ha import monitor
 from kilonova.conductor.ha.attempt import Attempt
 from kilonova.conductor.ha.silence import Silence
 from kilonova.core import clock, ids
@@ -22,10 +28,11 @@ from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Step
+from kilonova.workflows.moves import evacuate, recovery
 from tests.sim import cloud
 from tests.workflows.harness import _changed
 
-_override = action_start.cancel_workflows
+_override, _build_message = action_start.cancel_workflows, destinations._build_message
 
 
 def _attach_unrecorded(
@@ -94,6 +101,19 @@ def _trust_silence(attempt: Attempt) -> None:
     attempt.checked_at = clock.monotonic()
 
 
+def _plan_singly(*arguments: Any) -> Any:
+    return msgspec.structs.replace(_build_message(*arguments), together=())
+
+
+@contextmanager
+def _prefer_stopped() -> Iterator[None]:
+    def get_rank(member: Any) -> tuple[int, bool]:
+        return -(member.priority or 0), not member.stopped
+
+    with patch.object(destinations, "get_rank", get_rank), patch.object(recovery, "get_rank", get_rank):
+        yield
+
+
 _FORGETFUL: Final = [_changed(workflow, _forget_allocation) for workflow in WORKFLOWS]
 
 FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
@@ -109,6 +129,17 @@ HOST_FAILURE_FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]]
     "a silent host is not checked": lambda: patch.object(Attempt, "_require_no_response", _trust_silence),
     "the hosts of a rack are fenced": lambda: patch.object(Silence, "find_outage", _ignore),
     "a host is evacuated without fencing": lambda: patch.object(Attempt, "_fence", lambda _: Mock()),
+    "a host that has responded is fenced after one check": lambda: patch.object(monitor, "has_responded", _ignore),
+    "any host counts as sharing the storage": lambda: patch.object(Modes, "list_storage_peers", _ignore),
+    "a host that lacks the files is tried again": lambda: patch.object(recovery, "LACKS_FILES", "never said"),
+    "an affinity group is planned server by server": lambda: patch.object(destinations, "_build_message", _plan_singly),
+    "a failed evacuation leaves its server in ERROR": lambda: patch.object(
+        evacuate, "_get_state_without_attempt", lambda *_: {"vm_state": "error"}
+    ),
+    "room that becomes free is not used": lambda: patch.object(leftovers, "_use_room", _ignore),
+    "a server without room raises no alert": lambda: patch.object(Progress, "needs_operator", False),
+    "stopped servers get room first": _prefer_stopped,
+    "failed hosts do not share the room": lambda: patch.object(plan, "_list_waiting", lambda *_: ([], [])),
 }
 
 
