@@ -56,7 +56,7 @@ class Plan:
     conductor_faults: (time, conductor, "kill" or "stall", duration).
     priorities: of the protected servers. affinity: the first two are a group. broken: hosts that start no guest.
     sharing: the hosts with the disks of the second server, which needs them. is_declared: not only for the first.
-    freed_at: when a server on the last host is deleted.
+    freed_at: when a server on the last host is deleted, if ever.
     """
 
     seed: int
@@ -74,7 +74,7 @@ class Plan:
     broken: tuple
     sharing: tuple
     is_declared: bool
-    freed_at: float
+    freed_at: float | None
 
 
 def build_plan(seed):
@@ -122,7 +122,11 @@ def build_plan(seed):
     if seed % 4 < 3:
         return plan
     failures = tuple(("power", host, chance.uniform(2, 12), None) for host in (FIRST, SECOND))  # which compete for room
-    return replace(plan, failures=failures, slots=slots, reboot_after=None, requests=())
+    plan = replace(plan, failures=failures, slots=slots, reboot_after=None, requests=())
+    if seed % 8 == 7:
+        return plan
+    one_slot = dict.fromkeys(HOSTS[2:-1], 0) | {HOSTS[2]: 1}
+    return replace(plan, slots=slots | one_slot, affinity=False, broken=(), sharing=(), freed_at=None)
 
 
 def simulate(seed, *, is_traced=False):
@@ -191,7 +195,7 @@ def _schedule(cloud, plan, servers):
         cloud.on_fenced = lambda host: later(plan.reboot_after + 2, partial(cloud.repair, host))
     return [
         later(100, lambda: None),
-        later(plan.freed_at, partial(_request, cloud, "delete", servers[5])),
+        later(plan.freed_at or 0, lambda: plan.freed_at and _request(cloud, "delete", servers[5])),
         *(later(start, partial(_fail, cloud, kind, host, seconds)) for kind, host, start, seconds in plan.failures),
         *(later(at, partial(_request, cloud, name, servers[number])) for at, name, number in plan.requests),
         *(later(at, partial(_disturb, cloud, *fault)) for at, *fault in plan.conductor_faults),
