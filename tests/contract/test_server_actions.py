@@ -22,6 +22,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.cell_schema import instances, share_mapping
 from kilonova.db.queries import servers
+from kilonova.db.queries.hosts import HostAgent
 from kilonova.db.schema_sync import prepare_cell
 from kilonova.sql.engine import Database
 from tests.contract.action_table import ACTIONS, TASKS, VM_STATES, ActionExpectation
@@ -70,7 +71,7 @@ def states(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Database,
 @pytest.fixture(autouse=True)
 def its_host(states: tuple[Database, list[Server]], monkeypatch: pytest.MonkeyPatch) -> None:
     """The host of all servers is up, and belongs to the database."""
-    monkeypatch.setattr(actions, "_is_up", lambda _api, _host: True)
+    monkeypatch.setattr(hosts, "get_agent_uncached", lambda _api, _host: HostAgent("agent", 1, True, True))
     monkeypatch.setattr(hosts, "get_cell", lambda _api, _host: SimpleNamespace(database=states[0]))
 
 
@@ -137,7 +138,7 @@ def test_a_lock_a_missing_host_and_a_server_that_never_ran_refuse_an_action(line
 def test_a_host_that_is_down_refuses_what_needs_its_agent(
     line: ActionExpectation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(actions, "_is_up", lambda _api, _host: False)
+    monkeypatch.setattr(hosts, "get_agent_uncached", lambda _api, _host: HostAgent("agent", 1, False, False))
     found = allowing(line)
     text = f"The compute service on the host of instance {found.uuid} is down"
     assert refusal(line, found) == ((409, text) if line.host == "up" else None)
