@@ -86,6 +86,8 @@ def _of(info: Any) -> Any:
             return info.cls(**{f.name: _of(f.type) for f in info.fields})
         case msgspec.inspect.VarTupleType():
             return (_of(info.item_type),)
+        case msgspec.inspect.FrozenSetType():
+            return frozenset((_of(info.item_type),))
         case msgspec.inspect.TupleType():
             return tuple(_of(item) for item in info.item_types)
         case msgspec.inspect.ListType():
