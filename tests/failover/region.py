@@ -19,6 +19,7 @@ from tests.failover.network import DATA
 from tests.support.compute_client import PASSWORD, login
 from tests.support.processes import KILONOVA
 from tests.support.resources import create_aggregate
+from tests.support.waiting import wait_until
 
 CELLS = {"cell1": ("host1", "host2", "host3"), "cell2": ("host4", "host5")}
 """The hosts of each cell, which is also an availability zone."""
@@ -51,6 +52,7 @@ _BALANCER = """
 listen {name}
     bind {front}:{port}
     timeout connect 3s
+    timeout check 3s
     timeout client 5m
     timeout server 5m
     retries 3
@@ -135,6 +137,8 @@ class Region:
             machine.start()
         for process, _, _ in self._services:
             process.says("ready: ", 600)
+        for port in (_PORTS.compute, _PORTS.placement):  # the load balancer needs two checks
+            wait_until(lambda port=port: _request(self._front.address, port, 15, "GET", "/healthz")[0] == 200)
         self.observer = Observer(self.hosts, self.history)
         self._populate(DeploymentUsers(self))
 
