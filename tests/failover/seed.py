@@ -3,7 +3,7 @@
 import random
 import time
 
-from tests.deploy.users_and_invariants import DeploymentUsers, find_inconsistencies
+from tests.deploy.users_and_invariants import OFFLOADED, DeploymentUsers, find_inconsistencies
 from tests.failover.faults import Faults
 from tests.failover.users import User
 from tests.support.resources import VOLUME, volume
@@ -74,7 +74,9 @@ def _list_volumes(people):
 def _find_leftovers(people, spare):
     for server in people.admin.get("/servers")["servers"]:  # the probe's
         people.admin.request("DELETE", f"/servers/{server['id']}")
-    found = [f"{name}: {value}" for name, value in find_inconsistencies(people, spare).items()]
+    offloaded = [server for server in people.servers() if server["status"] == OFFLOADED]
+    reserved = [one["id"] for server in offloaded for one in server["os-extended-volumes:volumes_attached"]]
+    found = [f"{name}: {value}" for name, value in find_inconsistencies(people, spare + reserved).items()]
     busy = [one for one in _list_volumes(people) if one["status"] in ("attaching", "detaching", "creating")]
     return found + [f"volume {one['id']} is {one['status']}" for one in busy]
 
