@@ -148,10 +148,10 @@ def get_by_id(api: ApiContext, text: str) -> FoundService:
 
 
 def _find_in_cells(api: ApiContext, key: str | int) -> list[tuple[Service, Cell]]:
-    """Return the services with a numeric id, which each cell may have, or the one with a UUID."""
+    """Return the service with a UUID, or up to two with a numeric id, which each cell may have."""
     found = search_cells(api, partial(services.get_service, key=key))
     matches = ((service, cell) for cell, service in found if service)
-    return list(matches if isinstance(key, int) else islice(matches, 1))
+    return list(islice(matches, 2 if isinstance(key, int) else 1))
 
 
 def _require_one(matches: list[tuple[Service, Cell]], text: str) -> FoundService:

@@ -7,8 +7,6 @@ import sqlalchemy as sa
 
 from kilonova.compute import availability_zones, hypervisors, services
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.hypervisors import HypervisorNotFound
-from kilonova.db.queries.services import ServiceNotFound
 from kilonova.sql.error_kinds import is_unreachable
 
 
@@ -39,11 +37,11 @@ def test_zones_and_hypervisors_are_those_of_the_other_cells(api: ApiContext) -> 
     assert hypervisors.get_statistics(api)["count"] == 1
 
 
-def test_what_is_not_in_the_other_cells_is_not_found(api: ApiContext) -> None:
-    with pytest.raises(ServiceNotFound):
-        services.get_by_id(api, "99")
-    with pytest.raises(HypervisorNotFound):
-        hypervisors.get_by_id(api, "99")
+@pytest.mark.parametrize("get_by_id", [services.get_by_id, hypervisors.get_by_id])
+def test_what_is_not_in_the_other_cells_may_be_in_the_one_that_is_down(api: ApiContext, get_by_id) -> None:
+    with pytest.raises(sa.exc.SQLAlchemyError) as failed:
+        get_by_id(api, "99")
+    assert is_unreachable(failed.value)
 
 
 @pytest.mark.parametrize("wrong", ["INSERT INTO aggregates (id) VALUES (1)", "SELECT none FROM aggregates"])
