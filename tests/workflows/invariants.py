@@ -16,7 +16,7 @@ from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADAT
 from kilonova.core import json, states
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries import block_devices, build_requests, migrations, quota_usage, servers, shares
+from kilonova.db.queries import block_devices, build_requests, host_recoveries, migrations, quota_usage, servers, shares
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.network.tables import INACTIVE_BINDINGS, PORTS
 from kilonova.embedded.volumes.tables import ATTACHMENTS, SNAPSHOTS, VOLUMES
@@ -93,15 +93,18 @@ def group_hosts(cloud: Cloud) -> set[tuple[str, str]]:
 def violated_groups(cloud: Cloud) -> dict[str, Counter[str]]:
     """Return the server groups whose policy is violated, with the number of members on each host."""
     group, policy, held = api_schema.instance_groups, api_schema.instance_group_policy, api_schema.instance_group_host
-    joined = sa.select(group.c.uuid, policy.c.policy, policy.c.rules, held.c.host).join(policy).join(held)
+    joined = sa.select(group.c.uuid, policy.c.policy, policy.c.rules, held.c.host, held.c.instance_uuid)
     hosts: dict[tuple[str, str, int], Counter[str]] = {}
-    for row in _rows(cloud, "api", joined):
+    members: dict[str, set[str]] = {}  # the only member of an affinity group has two hosts while it moves
+    for row in _rows(cloud, "api", joined.join(policy).join(held)):
+        members.setdefault(row.uuid, set()).add(row.instance_uuid)
         most = json.loads(row.rules).get("max_server_per_host", 1)
         hosts.setdefault((row.uuid, row.policy, most), Counter())[row.host] += 1
     return {
         uuid: count
         for (uuid, policy, most), count in hosts.items()
-        if (policy == "anti-affinity" and max(count.values()) > most) or (policy == "affinity" and len(count) > 1)
+        if (policy == "anti-affinity" and max(count.values()) > most)
+        or (policy == "affinity" and len(count) > 1 and len(members[uuid]) > 1)
     }
 
 
@@ -235,10 +238,19 @@ def _assert_settled(cloud: Cloud, name: str, server: Server, *, any_power: bool)
         return
     assert (name, bool(server.launched_at)) == ("cell1", True)
     assert bool(server.host and server.node) == (server.vm_state != states.SHELVED_OFFLOADED)
-    if not any_power and server.host:
+    if server.power_state == states.NOSTATE and _is_left_behind(cloud, server):
+        assert server.uuid in {guest.server for guest in cloud.guests_on(server.host)}, "it has lost its guest"
+    elif not any_power and server.host:
         power = {guest.server: guest.power_state for guest in cloud.guests_on(server.host)}
         assert power.get(server.uuid, states.NOSTATE) == server.power_state, "the guest is not as its server"
         assert server.power_state in STABLE[server.vm_state], (server.vm_state, server.power_state)
+
+
+def _is_left_behind(cloud: Cloud, server: Server) -> bool:
+    """Whether an incomplete recovery has left an ACTIVE server on its fenced host, where its power state is unknown."""
+    with cloud.files["cell1"].read() as connection:
+        recovery = host_recoveries.find_latest(connection, server.host or "")
+    return server.vm_state == states.ACTIVE and recovery is not None and recovery.status == "incomplete"
 
 
 def _needed(cloud: Cloud, server: Server) -> list[tuple[str, str, str, int]]:

@@ -15,10 +15,11 @@ from tests.support.waiting import wait_until
 
 @pytest.mark.integration
 def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    awake, daemon = threading.Event(), connection.Connection("qemu:///system", patience=0)
+    awake, daemon = threading.Event(), connection.Connection("qemu:///system", patience=0.02)
     binding = Mock(libvirtError=OSError, openAuth=Mock(side_effect=lambda *_: awake.wait() and Mock()))
     monkeypatch.setattr(connection, "libvirt", binding)
     monkeypatch.setattr(connection, "_start_event_loop", lambda: None)
+    monkeypatch.setattr(connection, "clock", Mock(monotonic=lambda: 0.0))  # the next attempt is never due
 
     def answers() -> bool:
         with suppress(HypervisorUnreachable):
