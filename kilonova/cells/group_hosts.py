@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kilonova.cells.cell_databases import CELL0, Cells, Databases
 from kilonova.core.errors import Unavailable
-from kilonova.core.scheduling.group_policy import HostRefused, objection
+from kilonova.core.scheduling.group_policy import MOVING, HostRefused, find_uncertain_hosts, objection
 from kilonova.db.queries import cell_mappings, reconciliation, servers
 from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries.group_hosts import GroupRow, MemberHost
@@ -58,9 +58,10 @@ def reserve(
             recorded |= current
         new = set(hosts_by_server.items()) - recorded
         for server, host in sorted(new):
-            others = [used for member, used in recorded if member != server and used not in failed_hosts]
-            if reason := objection(row.policy, row.most, others, host):
-                raise HostRefused(policy=row.policy, group=group, host=host, reason=reason)
+            others = [(member, used) for member, used in recorded if member != server and used not in failed_hosts]
+            reason = objection(row.policy, row.most, [used for _, used in others], host)
+            if reason or host in find_uncertain_hosts(row.policy, others):
+                raise HostRefused(policy=row.policy, group=group, host=host, reason=reason or MOVING)
             recorded.add((server, host))
         queries.add(connection, row.id, new)
 

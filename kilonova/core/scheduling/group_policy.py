@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from kilonova.core.errors import Conflict
@@ -12,6 +13,7 @@ ANTI_AFFINITY: Final = "anti-affinity"
 
 FULL: Final = "it has {} of at most {} members of the group"
 ELSEWHERE: Final = "the members of the group are on {}"
+MOVING: Final = "a member of the group has an unfinished or unconfirmed migration, and may not stay on this host"
 
 
 class HostRefused(Conflict):
@@ -32,3 +34,16 @@ def objection(policy: str, most: int, others: Sequence[str], host: str) -> str:
     if policy == AFFINITY and others and host not in others:
         return ELSEWHERE.format(", ".join(sorted(set(others))))
     return ""
+
+
+def find_uncertain_hosts(policy: str, others: Collection[tuple[str, str]]) -> set[str]:
+    """Return the hosts that an affinity group may leave, because all its members there have a second host.
+
+    Such a member can end on either host, so a server that joined it could be left alone.
+
+    others: the (member, host) pairs of the other members.
+    """
+    if policy != AFFINITY:
+        return set()
+    counts = Counter(member for member, _ in others)
+    return {host for _, host in others} - {host for member, host in others if counts[member] == 1}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.core.scheduling.group_policy import AFFINITY, ELSEWHERE
+from kilonova.core.scheduling.group_policy import AFFINITY, ELSEWHERE, MOVING, find_uncertain_hosts
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
@@ -13,10 +13,14 @@ def _prepare(request: Request) -> Check | None:
     group = request.group
     if group is None or group.policy != AFFINITY:
         return None
-    if all(server == request.server for server, _ in group.placed):  # the only member may move anywhere
+    others = [(server, host) for server, host in group.placed if server != request.server]
+    if not others:  # the only member may move anywhere
         return None
+    uncertain = find_uncertain_hosts(AFFINITY, others) - group.hosts_of(request.server)
 
     def check(state: HostState) -> Verdict:
+        if state.host in uncertain:
+            return fail(MOVING)
         if state.host in group.count:
             return PASS
         return fail(ELSEWHERE, ", ".join(sorted(group.count)))

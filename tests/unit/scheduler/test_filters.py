@@ -205,6 +205,12 @@ def test_affinity_stays_with_the_members(of: GroupSpec | None, placed: dict[str,
     assert verdict(affinity_filter.FILTER, request(group=of, placed=placed), state("h")).passed is passes
 
 
+@pytest.mark.parametrize(("also", "passes"), [({}, False), ({"b": "other"}, False), ({"b": "h"}, True)])
+def test_affinity_does_not_follow_a_member_that_has_two_hosts(also, passes):
+    moving = request(group=group("affinity"), placed={"a": "h"} | also).placed("a", "other")
+    assert verdict(affinity_filter.FILTER, moving, state("h")).passed is passes
+
+
 def test_only_group_filters_are_asked_again_for_each_server_of_a_request() -> None:
     rows = (compute_filter, capabilities_filter, image_properties_filter, anti_affinity_filter, affinity_filter)
     assert [row.FILTER.once for row in rows] == [True, True, True, False, False]

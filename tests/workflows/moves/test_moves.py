@@ -10,12 +10,14 @@ import pytest
 
 from kilonova.api.scheduler.server_timeline import format_action
 from kilonova.bus.calls import ListGuests, RemoveGuests, list_guests, remove_guests
+from kilonova.cells import group_hosts
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.migration_setup import ResizeUnconfirmed
 from kilonova.compute.servers.resize import NotResized
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states
+from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.db import cell_schema
 from kilonova.db.queries import leak_evidence, servers
 from kilonova.workflows import server_timeline
@@ -102,6 +104,20 @@ def test_the_only_member_of_an_affinity_group_can_move(cloud: Cloud) -> None:
     move_requests.migrate(cloud, server)
     cloud.run()
     assert after(cloud, server, move_requests.confirm).vm_state == states.ACTIVE
+
+
+@pytest.mark.parametrize("end", [move_requests.confirm, move_requests.revert])
+def test_no_server_joins_an_affinity_group_whose_member_has_two_hosts(cloud, end):
+    group = server_group(cloud, "affinity")
+    (first,) = booted(cloud, hints={"group": [group]})
+    source, moved = after(cloud, first).host, after(cloud, first, move_requests.migrate)
+    (early,) = booted(cloud, hints={"group": [group]})
+    assert "unconfirmed migration" in servers.get_faults(cloud.files["cell0"], [early])[early].details
+    for host in (source, moved.host):  # a forced host, or a scheduler that has read the group before the move
+        with pytest.raises(HostRefused, match="unconfirmed migration"):
+            group_hosts.reserve(cloud.api.cells, group, {early: host})
+    host = after(cloud, first, end).host
+    assert after(cloud, booted(cloud, hints={"group": [group]})[0]).host == host
 
 
 def test_shares_are_mounted_where_the_server_is(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
