@@ -66,6 +66,9 @@ def test_a_recovery_appears_by_itself_and_is_retried(page: Page, cloud: Cloud, r
     expect(rows(recovery, "Events").locator("b")).to_have_text(["suspected", "fencing", "evacuating", "incomplete"])
     expect(rows(recovery, "Not recovered")).to_contain_text(MARKUP)
     assert_accessible(page)
+    button(recovery, "Cancel recovery").click()
+    submit_dialog(page)
+    expect_status(recovery, "cancelled")
 
     cloud.call("POST", f"compute/v2.1/servers/{local}/metadata", {"metadata": PROTECTED})
     button(recovery, "Retry").click()

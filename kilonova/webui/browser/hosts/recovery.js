@@ -24,7 +24,7 @@ const STATUSES = {
   unfenced: { tone: "bad", orders: [CONFIRM, "cancel"],
     task: "Repair the fence device, which is tried again. Or switch the host off, and confirm that it is off." },
   evacuating: { tone: "accent", orders: ["cancel"] },
-  incomplete: { tone: "bad", orders: ["retry"],
+  incomplete: { tone: "bad", orders: ["retry", "cancel"],
     task: "Remove the reasons that are listed below, then retry. Servers that only lack room need no retry." },
   cancelled: { tone: "muted", orders: ["retry"] },
   done: { tone: "good", orders: [] },
