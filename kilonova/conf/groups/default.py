@@ -213,8 +213,9 @@ OPTS = (
         "broker_outage_grace_period",
         default=300,
         min=0,
-        help="The most seconds that conductors add to service_down_time while the broker cannot deliver the heartbeats"
-        " of hosts, and while hosts reconnect afterwards. With 0, these hosts are down, as in Nova.",
+        help="The most seconds that conductors add to service_down_time while an outage of the broker or the"
+        " database loses the heartbeats of hosts, and while hosts reconnect afterwards. With 0, these hosts are down,"
+        " as in Nova.",
     ),
     cfg.BoolOpt("enable_new_services", default=True, help="Whether a new compute service starts enabled."),
     cfg.IntOpt("long_rpc_timeout", default=1800, help="Timeout in seconds for long RPC calls, which transfer data."),
