@@ -24,6 +24,7 @@ from kilonova.bus.rpc_method import Call
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
+from kilonova.sql.transient_errors import log_failure
 from kilonova.workflows.engine.context import AgentAddress
 from kilonova.workflows.engine.timers import Timer, Timers
 
@@ -171,7 +172,11 @@ class CommandOutbox:
         return None
 
     def _resend(self, command: OpenCommand) -> None:
-        address = self._find_agent(command.host)
+        try:
+            address = self._find_agent(command.host)
+        except Exception as error:  # only `_send` schedules the next attempt, so the command goes to its last agent
+            log_failure(LOG, error, "Looking up the agent of host %s failed", command.host)
+            address = None
         if address is not None and address.agent != command.agent:
             self._change_agent(command, address.agent)
         self._send(command, address.epoch if address else -1)

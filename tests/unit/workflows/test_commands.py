@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from kilonova.bus import calls, guest_commands
-from kilonova.core.errors import Unavailable
+from kilonova.core.errors import TryAgain, Unavailable
 from kilonova.workflows.engine.command_outbox import FIRST_RESEND_S, CommandOutbox
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.context import AgentAddress
@@ -68,6 +69,18 @@ def test_a_command_is_sent_once_however_often_its_step_is_called(made: OutboxHar
 
 def test_a_host_that_nobody_ever_served_is_said(made: OutboxHarness) -> None:
     assert not made.open("w1", "h9")
+
+
+def test_commands_are_sent_and_resent_while_the_database_cannot_name_their_agent(made, monkeypatch):
+    for id_ in ("w1", "w2", "w3"):
+        made.open(id_)
+    made.sent()
+    monkeypatch.setattr(made.outbox, "_find_agent", Mock(side_effect=TryAgain()))
+    made.outbox.close_all((CELL, "w1"))
+    made.outbox.close_all((CELL, "w2"))
+    made.jump()
+    made.jump()
+    assert made.sent() == ["a1:w3"] * 3
 
 
 def test_an_unreported_command_is_sent_again_with_growing_pauses_up_to_a_minute(made: OutboxHarness) -> None:
