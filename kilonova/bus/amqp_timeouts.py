@@ -50,27 +50,31 @@ class _Channel(pyamqp.Channel):  # type: ignore[misc]
 
 class _Connection(pyamqp.Connection):  # type: ignore[misc]
     Channel = _Channel
-    _deadline: float | None = None
+    _wait: tuple[float, int] | None = None  # its start on the monotonic clock, and its factor
 
     @contextmanager
     def limit_wait(self, factor: int) -> Iterator[None]:
-        """End the connection if the block still waits for the broker after `factor` times the timeout."""
-        before, self._deadline = self._deadline, clock.monotonic() + factor * get_timeout(self.client_heartbeat)
+        """End the connection if the block still waits for the broker after `factor` times the timeout.
+
+        The factor does not apply to a node that the transport's other connections have left.
+        """
+        before, self._wait = self._wait, (clock.monotonic(), factor)
         try:
             yield
         finally:
-            self._deadline = before
+            self._wait = before
 
     def wait(self, *arguments: Any, **options: Any) -> Any:
         with self.limit_wait(1):
             return super().wait(*arguments, **options)
 
     def blocking_read(self, timeout: float | None = None) -> Any:
-        if self._deadline is None:
+        if self._wait is None:
             return super().blocking_read(timeout)
-        if (left := self._deadline - clock.monotonic()) > 0:
+        (began, factor), limit = self._wait, get_timeout(self.client_heartbeat)
+        if (left := began + limit * (1 if self.client.is_left_behind else factor) - clock.monotonic()) > 0:
             with suppress(TimeoutError):
-                is_complete = super().blocking_read(min(left, get_timeout(self.client_heartbeat)))
+                is_complete = super().blocking_read(min(left, limit))
                 if not is_complete:  # such as a heartbeat; the broker expects some too
                     self.heartbeat_tick()
                 return is_complete
@@ -94,7 +98,7 @@ class _Connection(pyamqp.Connection):  # type: ignore[misc]
 class Transport(pyamqp.Transport):  # type: ignore[misc]
     """kombu's transport with these connections.
 
-    Its client needs the attribute `bindings`: a consumer's set for the bindings that it has made, or else None.
+    Its client needs `is_left_behind`, and `bindings`: a consumer's set for the bindings that it has made, or else None.
     """
 
     Connection = _Connection

@@ -1,13 +1,15 @@
 """A bus leaves a node of the broker that is silent or cut off. Each node is a relay to the same broker."""
 
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from functools import partial
 from urllib.parse import urlsplit
 
 import pytest
 
-from kilonova.bus import amqp, calls, node_failover, oslo_notifier
+from kilonova.bus import amqp, amqp_timeouts, calls, node_failover, oslo_notifier
 from kilonova.bus.amqp import AmqpBus
 from kilonova.bus.interface import BrokerUnavailable, RpcTimeout
 from kilonova.bus.notification_sender import Notification
@@ -113,6 +115,27 @@ def test_an_idle_consumer_leaves_a_node_that_only_sends_heartbeats(cluster):
     for relay in nodes.list_used()[:2]:
         relay.only = HEARTBEAT_FRAME
     wait_until(lambda: is_answered(caller, "n1"))
+
+
+def test_a_consumer_that_waits_for_its_queue_follows_the_publishers_to_another_node(cluster, monkeypatch):
+    nodes, declare = cluster(3), amqp_timeouts._Channel.queue_declare
+    bus, cut_off = nodes.open_bus(), []
+
+    def cut_off_and_declare(channel, *arguments, **options):
+        if not cut_off:
+            cut_off.extend(nodes.list_used())
+            for relay in cut_off:
+                relay.only = HEARTBEAT_FRAME
+        return declare(channel, *arguments, **options)
+
+    bus.connect()
+    monkeypatch.setattr(amqp_timeouts, "_PATIENCE", 10_000)
+    monkeypatch.setattr(amqp_timeouts._Channel, "queue_declare", cut_off_and_declare)
+    serving = threading.Thread(target=partial(bus.serve, "agent", HANDLERS, address="n1"), daemon=True)
+    serving.start()
+    wait_until(lambda: cut_off)
+    bus.ping()
+    wait_until(lambda: not serving.is_alive() and is_answered(bus, "n1"))
 
 
 def test_a_client_gets_an_error_from_a_broker_that_confirms_nothing(cluster, monkeypatch):
