@@ -11,7 +11,7 @@ import logging
 import sqlite3
 from typing import Final
 
-from kilonova.core.errors import KilonovaError, TryAgain
+from kilonova.core.errors import KilonovaError, TryAgain, Unavailable
 from kilonova.sql.error_kinds import get_driver_error, is_lock_conflict, is_sqlalchemy_error, is_unreachable
 
 _DISK: Final = "The disk that keeps the cloud's data is full"
@@ -47,7 +47,7 @@ def is_local(error: BaseException) -> bool:
 
 def log_failure(log: logging.Logger, error: Exception, text: str, *args: object) -> bool:
     """Log a background thread's failure, in one line if it is transient. Returns whether it is unexpected."""
-    if to_try_again(error) is None:
+    if to_try_again(error) is None and not (isinstance(error, Unavailable) and error.is_outage):
         log.error(text, *args, exc_info=error)
         return not isinstance(error, KilonovaError)
     log.warning(f"{text} for now: %s", *args, error)

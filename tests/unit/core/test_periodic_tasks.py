@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kilonova.bus.interface import BrokerUnavailable
 from kilonova.core import clock
 from kilonova.core.concurrency import periodic
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
@@ -47,6 +48,11 @@ def test_only_unexpected_failures_are_counted_for_alerts(error, count):
     advance(25)
     runner.stop()
     assert periodic.failures.pop("failing", 0) == count
+
+
+def test_an_outage_of_another_service_is_logged_without_a_traceback(caplog):
+    transient_errors.log_failure(periodic.LOG, BrokerUnavailable(), "The task failed")
+    assert [(record.levelname, record.exc_info) for record in caplog.records] == [("WARNING", None)]
 
 
 def test_a_request_during_a_run_causes_another_run():
