@@ -65,7 +65,16 @@ class Patroni(Cluster):
     def start(self):
         for machine in self.machines:
             machine.start()
-        threading.Thread(target=self._follow_primary, daemon=True).start()
+        for target in (self._follow_primary, self._restart_patroni):
+            threading.Thread(target=target, daemon=True).start()
+
+    def _restart_patroni(self):
+        """Do what systemd would: Patroni exits with 1 if it starts while etcd has no majority."""
+        while True:
+            for etcd, patroni in (machine.processes for machine in self.machines):
+                if patroni.code == 1 and etcd.code is None:
+                    patroni.start()
+            time.sleep(2)
 
     def _follow_primary(self):
         while True:
