@@ -36,6 +36,7 @@ def parse(words):
     parser.add_argument("--faults", type=int, default=3, help="the number of faults in a seed")
     parser.add_argument("--fault", action="append", help="KIND or KIND:HOW of faults.py, instead of the seed's faults")
     parser.add_argument("--driver", default="pymysql", choices=("pymysql", "mysqldb"), help="for Galera")
+    parser.add_argument("--ticktime", type=int, default=60, help="RabbitMQ's net_ticktime")
     parser.add_argument("--plant", help="a bug of planted_bugs.py that the services get")
     parser.add_argument("--only", help=argparse.SUPPRESS)
     arguments = parser.parse_args(words)
@@ -64,7 +65,7 @@ def run_region(arguments, names):
     else:
         database = Patroni(network, 3 if "patroni" in names else 1)
     size = 3 if {"rabbitmq", "rabbitmq-4"} & set(names) else 1
-    broker = RabbitMQ(network, size, RABBITMQ_4 if "rabbitmq-4" in names else DEBIAN)
+    broker = RabbitMQ(network, size, RABBITMQ_4 if "rabbitmq-4" in names else DEBIAN, arguments.ticktime)
     region = Region(network, database, broker, arguments.plant)
     region.start()
     clusters = [cluster for cluster in (database, broker) if len(cluster.machines) > 1]

@@ -24,14 +24,14 @@ _DEFINITIONS = {
 
 
 class RabbitMQ(Cluster):
-    """prefix: the directory whose `bin` has the server."""
+    """prefix: the directory whose `bin` has the server. ticktime: seconds after which a silent node is excluded."""
 
-    def __init__(self, network, size, prefix=DEBIAN):
+    def __init__(self, network, size, prefix=DEBIAN, ticktime=60):
         super().__init__(network, "mq", size)
         self._queues = [machine.name for machine in self.machines]
         for machine in self.machines:
             (machine.data / "definitions.json").write_text(json.dumps(_DEFINITIONS))
-            (machine.data / "rabbitmq.conf").write_text(self._configure(machine))
+            (machine.data / "rabbitmq.conf").write_text(self._configure(machine) + f"net_ticktime = {ticktime}\n")
             machine.add(
                 "rabbitmq",
                 program=[f"{prefix}/bin/rabbitmq-server"],
