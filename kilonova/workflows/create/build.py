@@ -102,13 +102,12 @@ def _list_steps() -> tuple[Step[Build, BuildState], ...]:
         ),
         Step(
             "spawn",
-            agent_commands.while_agent_up(
+            agent_commands.build_start_step(
                 command(guest_spawn, build=_build_spawn_request, host=_get_host, done=_store_result),
                 _get_host,
-                agent_commands.try_another_host,
-                wait_if_unserved=False,
+                lambda api, run: not vif_plugging.should_start_paused(api, run.state.vifs),
             ),
-            agent_commands.while_agent_up(destroy, _get_host, agent_commands.leave_guest, wait_if_unserved=False),
+            agent_commands.build_spawn_undo(destroy, _get_host, wait_if_unserved=False),
             why="The guest starts paused while its interfaces are not plugged: it must not boot without its network.",
             task_state="spawning",
         ),
@@ -293,9 +292,7 @@ def _get_host(run: BuildRun) -> str:
 def _resume(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     seconds = api.settings.vif_plugging_timeout + 600  # counted from the start of the step, which includes the wait
     act = command(guest_power, build=lambda api, run, ticket: Power(ticket, "running"), host=_get_host, seconds=seconds)
-    return agent_commands.while_agent_up(act, _get_host, agent_commands.try_another_host, wait_if_unserved=False)(
-        api, run
-    )
+    return agent_commands.build_start_step(act, _get_host, lambda _api, _run: True)(api, run)
 
 
 def _get_vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:

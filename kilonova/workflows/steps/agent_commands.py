@@ -13,7 +13,9 @@ from typing import Any
 
 import msgspec
 
+from kilonova.bus.guest_commands import Power, guest_power
 from kilonova.bus.rpc_method import Call
+from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
@@ -74,6 +76,48 @@ def build_command_step(
     return while_agent_up(command(row, build=build, host=host, **more), host, on_agent_down)
 
 
+def build_start_step(
+    act: StepFunction[Any, Any], host: HostGetter, runs_guest: Callable[[ApiContext, AnyRun], bool]
+) -> StepFunction[Any, Any]:
+    """Wrap a step of a build so that another host is tried if the agent stays down, unless the guest may run there.
+
+    runs_guest(api, run): whether the step's command lets the guest run. A silent host may have executed it.
+    """
+
+    def do(api: ApiContext, run: AnyRun) -> Outcome[Any]:
+        def give_up(_run: AnyRun, target_host: str) -> Outcome[Any]:
+            agent = hosts.get_agent_uncached(api, target_host)
+            if agent is not None and not agent.forced_down and runs_guest(api, run):
+                text = "The agent of the chosen host is down. It may have started the guest, so no other host is tried."
+                raise CommandFailed("agent_down", text, retriable=False)
+            return try_another_host(run, target_host)
+
+        return while_agent_up(act, host, give_up, wait_if_unserved=False)(api, run)
+
+    return do
+
+
+def build_spawn_undo(
+    destroy: StepFunction[Any, Any], host: HostGetter, *, wait_if_unserved: bool = True
+) -> StepFunction[Any, Any]:
+    """Wrap the undo of a step that creates a guest, so that a host whose agent stays down does not create it later.
+
+    The step's command may wait in the broker, so one of the rollback is queued behind it, and makes the agent drop it.
+    That one only powers the guest off, because another host may use its disks by then.
+    """
+
+    def undo(api: ApiContext, run: AnyRun) -> Outcome[Any]:
+        def give_up(_run: AnyRun, target_host: str) -> Outcome[Any]:
+            if (agent := api.agent_of(target_host)) is not None:
+                ticket = msgspec.structs.replace(run.ticket(target_host), step="closing")
+                _cast(api, run, guest_power, Power(ticket, "shutdown", 0, if_there=True), agent.agent)
+            return leave_guest(run, target_host)
+
+        return while_agent_up(destroy, host, give_up, wait_if_unserved=wait_if_unserved)(api, run)
+
+    return undo
+
+
 def retry_while_unreachable(act: StepFunction[Any, Any], host: HostGetter) -> StepFunction[Any, Any]:
     """Wrap a step function so that it is retried while the agent of `host(run)` is unreachable.
 
@@ -101,11 +145,14 @@ def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: RequestB
     """
     agent = api.agent_of(host) if host else None
     if host and agent is not None and agent.alive:
-        request = build(api, run, msgspec.structs.replace(run.ticket(host), step="closing"))
-        try:
-            api.bus.cast(row, request, to=agent.agent, ctx=run.ctx)
-        except KilonovaError as error:
-            LOG.warning("The guest of server %s stays on host %s for now: %s", run.subject, host, error.text)
+        _cast(api, run, row, build(api, run, msgspec.structs.replace(run.ticket(host), step="closing")), agent.agent)
+
+
+def _cast(api: ApiContext, run: AnyRun, row: Call[Any, Any], request: Any, agent: str) -> None:
+    try:
+        api.bus.cast(row, request, to=agent, ctx=run.ctx)
+    except KilonovaError as error:
+        LOG.warning("The guest of server %s stays on host %s for now: %s", run.subject, request.ticket.host, error.text)
 
 
 def try_another_host(run: AnyRun, host: str) -> Outcome[Any]:

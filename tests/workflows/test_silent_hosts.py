@@ -1,0 +1,67 @@
+"""A host that falls silent during a build may have run its commands, or get them later. No server runs twice."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from kilonova.bus.calls import COMMANDS
+from kilonova.bus.guest_commands import guest_power, guest_spawn
+from kilonova.core import clock, states
+from kilonova.db.queries import servers, services
+from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
+from tests.workflows.invariants import get_live_servers, running_twice
+from tests.workflows.scenarios import boot
+
+AGENT = "agent-1"
+
+
+@contextmanager
+def cutting_off(cloud, monkeypatch, first, *, is_fenced=False):
+    """Let a host fall silent at the command `first`, and yield its commands, which wait as they would in a broker."""
+    waiting, cast = [], cloud.process.bus.cast
+
+    def hold(row, request, *, to="", ctx=None):
+        host = request.ticket.host if row.name in COMMANDS else None
+        if not (host == waiting[0][1].ticket.host if waiting else row is first):
+            return cast(row, request, to=to, ctx=ctx)
+        assign_to_offline_agent(cloud.files["cell1"], "silent", [host], clock.after(-3600))  # again after a report
+        with cloud.files["cell1"].write() as connection:
+            service = services.find_service(connection, host, COMPUTE)
+            services.set_forced_down(connection, service.id, forced_down=is_fenced)
+        cloud.process.directory.clear_cache()
+        return waiting.append((row, request))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud.process.bus, "cast", hold)
+        yield waiting
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_returning_host_does_not_create_the_guest_of_a_build_that_went_on(clouds, monkeypatch, is_paused):
+    cloud = clouds(slow_plug=is_paused)
+    with cutting_off(cloud, monkeypatch, guest_spawn, is_fenced=not is_paused) as waiting:
+        (uuid,) = boot(cloud)
+        cloud.run()
+    silent, server = waiting[0][1].ticket.host, get_live_servers(cloud)[uuid][1]
+    assert (server.vm_state, server.host != silent) == (states.ACTIVE, True)
+    cloud.stop_agent()
+    cloud.start_agent()
+    for row, request in waiting:
+        cloud.process.bus.cast(row, request, to=AGENT)
+    cloud.process.pool.run()  # before the first heartbeat
+    cloud.work()
+    assert (list(cloud.guests_on(silent)), running_twice(cloud)) == ([], [])
+
+
+@pytest.mark.parametrize("start", [guest_spawn, guest_power], ids=lambda row: row.name)
+def test_a_build_tries_no_other_host_if_the_guest_may_run_on_a_silent_one(clouds, monkeypatch, start):
+    cloud = clouds(slow_plug=start is guest_power)
+    with cutting_off(cloud, monkeypatch, start) as waiting:
+        (uuid,) = boot(cloud)
+        cloud.run()
+    assert get_live_servers(cloud)[uuid][1].vm_state == states.ERROR
+    assert "may have started the guest" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
+    for row, request in waiting:  # the first had arrived in time
+        cloud.process.bus.cast(row, request, to=AGENT)
+        cloud.work()
+    assert [guest.power_state for guest in cloud.guests_on(request.ticket.host)] == [states.SHUTDOWN]
