@@ -35,7 +35,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.move_plan import PlannedRebalance, PlanRebalance
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.scheduler import host_state, pipeline, pipeline_components
+from kilonova.scheduler import pipeline, pipeline_components
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.decision_trace import RecentTraces, Trace, TraceSink, record_failure
 from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, simulation
@@ -43,9 +43,10 @@ from kilonova.scheduler.explain.decision_report import build_decision
 from kilonova.scheduler.filters.other_servers_filter import list_hinted_servers
 from kilonova.scheduler.host_cache import HostCache
 from kilonova.scheduler.host_selector import Selections
-from kilonova.scheduler.host_state import HostActivity, HostSnapshot
+from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
+from kilonova.scheduler.outages import add_outage
 from kilonova.scheduler.planner import rebalancing, sequence
 from kilonova.scheduler.planner.requests import PlanInputs
 from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
@@ -208,8 +209,7 @@ class Scheduler:
                     renew=renew,
                 )
             except NoValidHost as error:
-                error.details["heartbeats_missing"] = _has_missing_heartbeats(request.snapshot, activity)
-                raise
+                raise add_outage(error, request, activity) from None
             providers = [row[0].provider_uuid for row in selections]
             self._hosts.add_claims(providers, message.spec.flavor, requested_hardware(message.spec, self._settings))
             return selections
@@ -316,9 +316,3 @@ class Scheduler:
             if spec.group is None
             else group_of(spec, group_hosts.list_member_hosts(self._databases, spec.group.uuid))
         )
-
-
-def _has_missing_heartbeats(snapshot: HostSnapshot, activity: HostActivity) -> bool:
-    """Return whether an enabled host is down only because it has no recent heartbeat."""
-    is_alive = host_state.liveness(snapshot, activity)
-    return not all(row.service_disabled or row.forced_down or is_alive(row) for row in snapshot.hosts.values())

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from kilonova.bus.live_migration import Plan
 from kilonova.compute import move_batches, services
 from kilonova.core import clock, states
 from kilonova.core.context import Context
+from kilonova.core.errors import TryAgain
 from kilonova.db import cell_schema
-from kilonova.db.queries import migrations
+from kilonova.db.queries import host_states, migrations, servers
 from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
 from kilonova.virt.simulated.settings import MigrationLink
 from tests.workflows.cloud import Cloud
@@ -166,9 +169,11 @@ def test_a_delayed_server_fails_if_the_hosts_stay_down(cloud: Cloud) -> None:
     assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
 
 
-def test_a_new_server_fails_at_once_if_the_hosts_are_down(cloud: Cloud) -> None:
-    restart_without_agent(cloud)
-    (server,) = boot(cloud)
+def test_a_new_server_fails_at_once_if_its_host_is_down_while_others_are_up(cloud: Cloud) -> None:
+    on_host(cloud)
+    silence(cloud, OTHER)
+    cloud.clock.sleep(2)
+    (server,) = boot(cloud, host=OTHER)
     cloud.work()
     assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
 
@@ -180,3 +185,31 @@ def test_a_delayed_server_does_not_wait_for_hosts_that_are_forced_down(cloud: Cl
     restart_without_agent(cloud)
     cloud.work()
     assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
+
+
+@pytest.mark.parametrize("outage", [4, 100, 400])
+def test_a_new_server_waits_five_minutes_for_the_only_cell_with_hosts(cloud, outage):
+    on_host(cloud)
+    cloud.clock.sleep(2)
+    with patch.object(host_states, "get_agent_activity", side_effect=TryAgain):
+        (uuid,) = boot(cloud)
+        run_for(cloud, outage, step=2)
+    silence(cloud, *cloud.driver.hosts())
+    run_for(cloud, 10)
+    end_silence(cloud)
+    cloud.run()
+    fault = servers.get_faults(cloud.files["cell0"], [uuid]).get(uuid)
+    assert assert_stable(cloud)[uuid].vm_state == (states.ERROR if outage > 300 else states.ACTIVE)
+    assert outage < 300 or fault.message.endswith("A part of the cloud does not answer.")
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(2, states.ACTIVE), (10, states.ERROR)])
+def test_a_new_server_waits_a_moment_if_all_hosts_of_a_cell_seem_down(cloud, seconds, state):
+    on_host(cloud)
+    silence(cloud, *cloud.driver.hosts())
+    cloud.clock.sleep(2)
+    (uuid,) = boot(cloud)
+    run_for(cloud, seconds)
+    end_silence(cloud)
+    cloud.run()
+    assert assert_stable(cloud)[uuid].vm_state == state

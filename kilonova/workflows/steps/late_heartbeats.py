@@ -13,7 +13,10 @@ from kilonova.workflows.engine.step import AnyRun, Parked
 
 GRACE_S: Final = 30.0
 """Seconds to wait for late heartbeats: two default report intervals, and the cache of `AgentDirectory`."""
+CELL_WAIT_S: Final = 300.0
+"""Seconds for which a server without a host waits for the database of a cell."""
 
+_CELL_MISSING: Final = "cell_missing"  # a note: the step's elapsed time when the scheduler last lacked a cell
 _DELAYED_S: Final = 5.0
 _RETRY_INTERVAL_S: Final = 2.0
 
@@ -24,7 +27,15 @@ def is_in_grace_period(run: AnyRun) -> bool:
 
 
 def wait_for_hosts(run: AnyRun, error: NoValidHost) -> Parked | None:
-    """Return a wait after which to schedule again, if late heartbeats may explain the error; otherwise None."""
-    if error.details.get("heartbeats_missing") and is_in_grace_period(run):
-        return Parked((), _RETRY_INTERVAL_S)
-    return None
+    """Return a wait after which to schedule again, if an outage may explain the error; otherwise None."""
+    if error.details.get("cell_missing"):
+        run.note(_CELL_MISSING, run.elapsed)
+        if run.elapsed >= CELL_WAIT_S:
+            return None
+    is_after_outage = is_in_grace_period(run) or run.elapsed - run.notes.get(_CELL_MISSING, -GRACE_S) < GRACE_S
+    waits = (
+        error.details.get("cell_missing"),
+        error.details.get("heartbeats_missing") and is_after_outage,
+        error.details.get("cell_silent") and run.elapsed < _DELAYED_S,
+    )
+    return Parked((), _RETRY_INTERVAL_S) if any(waits) else None
