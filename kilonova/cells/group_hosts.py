@@ -25,6 +25,7 @@ class GroupMembersUnavailable(Unavailable):
 
     code = "group_members_unknown"
     message = "Cell {cell} cannot be read, and servers of group {group} may be in it."
+    is_outage = True
 
 
 def list_member_hosts(databases: Databases, group: str) -> set[MemberHost]:

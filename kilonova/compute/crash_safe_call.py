@@ -49,6 +49,7 @@ class RequestHoldTimeout(Unavailable):
     """An API request stalled for longer than HOLD_S, so a conductor has started its workflow without it."""
 
     code, message = "request_overdue", "The request was interrupted for too long; what it had begun is undone."
+    is_outage = True
 
 
 @dataclass(frozen=True, slots=True)

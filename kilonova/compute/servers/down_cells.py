@@ -28,6 +28,7 @@ class CellsDown(Unavailable):
 
     code = "cells_down"
     message = "Some servers cannot be listed, because their part of the cloud does not answer."
+    is_outage = True
 
 
 def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:

@@ -37,6 +37,7 @@ class LiveMigrationChecksTimeout(Unavailable):
         "The checks for the live migration of instance {server} have not ended within {seconds} seconds. The migration "
         "continues; the instance's list of migrations shows its status."
     )
+    is_outage = True
 
 
 class MigrationStateInvalid(Invalid):

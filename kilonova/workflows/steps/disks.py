@@ -34,6 +34,7 @@ class HostUnreachable(Unavailable):
 
     code, message = "host_silent", "The agent of the server's host does not answer."
     retriable = True
+    is_outage = True
 
 
 def store_volume_ids(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[str, Any]]) -> Write:

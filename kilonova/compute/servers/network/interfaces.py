@@ -98,6 +98,7 @@ class InterfaceAttachTimeout(Unavailable):
         "Port {port} was not attached to instance {server} within {seconds} seconds. The attachment continues; the "
         "instance's list of actions shows its result."
     )
+    is_outage = True
 
 
 _ATTACH_ERRORS: Final[dict[str, type[KilonovaError]]] = {

@@ -40,6 +40,7 @@ class AttachHostDown(Unavailable):
     """The agent of the server's host is down. Nova's request fails then, because the host chooses the device name."""
 
     code, message = "attach_host_down", "Volume {volume} cannot be attached: the host of instance {server} is down."
+    is_outage = True
 
 
 class DetachInvalid(Invalid):
