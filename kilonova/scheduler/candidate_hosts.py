@@ -15,7 +15,7 @@ from kilonova.scheduler import group_policies, ranked_hosts
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.decision_trace import Trace
-from kilonova.scheduler.explain.no_candidates import explain_rejection, explain_shortage
+from kilonova.scheduler.explain.no_candidates import explain_rejection, explain_shortage, omit_ineligible
 from kilonova.scheduler.guest_features import pins_all_cpus
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
 from kilonova.scheduler.pipeline_components import Pipeline, get_plugin_names
@@ -120,7 +120,8 @@ def _read_response(
             "Got no allocation candidates from the Placement API. This could be due to insufficient resources or a "
             "temporary occurrence as compute nodes start up."
         )
-        trace.shortage = explain_shortage(trace.query, request.snapshot, pipeline.client)
+        shortage = explain_shortage(trace.query, request.snapshot, pipeline.client)
+        trace.shortage = omit_ineligible(shortage, request, get_destination_cell(request.spec)) or shortage
         raise build_no_valid_host(trace, 1, 0)
     candidates = _parse_candidates(request, response, trace)
     trace.candidates = len(response.allocation_requests)

@@ -14,6 +14,7 @@ from kilonova.db.queries.host_states import HostRow
 from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.explain.decision_report import explain_failure
 from kilonova.scheduler.explain.failure_summary import find_cause
+from kilonova.scheduler.explain.no_candidates import explain_shortage, omit_ineligible
 from kilonova.scheduler.host_state import HostSnapshot, HostState, host_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter
@@ -79,6 +80,8 @@ def restrict_to_named_hosts(
         remaining = [index for index in passing if states[index].host.lower() not in ignored]
         LOG.info("Host filter ignoring hosts: %s", ", ".join(spec.ignore_hosts))
         passing = _record_restriction("ignore_hosts", "the request excludes it", states, passing, remaining, trace)
+        if not passing and trace.query and not any(get_requested_host(spec)[:2]):
+            record_shortage(request, trace)
     if spec.force_hosts and passing:
         forced = {host.lower() for host in spec.force_hosts}
         remaining = [index for index in passing if states[index].host.lower() in forced]
@@ -89,6 +92,12 @@ def restrict_to_named_hosts(
         _log_forced("nodes", spec.force_nodes, states, remaining)
         passing = _record_restriction("force_nodes", "another node is forced", states, passing, remaining, trace)
     return passing, bool(spec.force_hosts or spec.force_nodes)
+
+
+def record_shortage(request: Request, trace: Trace) -> None:
+    """Record why the hosts that a migration could use are not among the candidates, if there are such hosts."""
+    shortage = explain_shortage(trace.query, request.snapshot)
+    trace.shortage = omit_ineligible(shortage, request, get_destination_cell(request.spec))
 
 
 def _restrict_to_destination(

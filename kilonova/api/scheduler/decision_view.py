@@ -129,7 +129,7 @@ def _explain_host_outcome(decision: Decision, host: str) -> tuple[str, str]:
         return "winner", f"It won {len(won)} of {decision.server_count} servers: {', '.join(won[:5])}."
     if host in decision.released:
         return "released", "It was chosen for a server, and released when the request failed as a whole."
-    if decision.shortage is not None:
+    if decision.shortage is not None and host not in decision.hosts:
         host_reason = next((row.text for row in decision.shortage.first if row.host == host), None)
         groups = "; ".join(f"{row.hosts} hosts: {row.text}" for row in decision.shortage.reasons[:3])
         return (

@@ -104,7 +104,7 @@ def explain_failure(trace: Trace, requested: int, placed: int) -> str:
     placed: number of them that have a host.
     """
     prefix = f"{placed} of {requested} servers found a host. " if requested > 1 else ""
-    if not trace.candidates:
+    if not trace.candidates or trace.shortage is not None:
         return prefix + _explain_no_candidates(trace)
     if not trace.hosts:
         return (

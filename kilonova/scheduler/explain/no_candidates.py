@@ -8,6 +8,7 @@ failed on one of those. Small queries to Placement narrow that down.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 from urllib.parse import parse_qsl, urlencode
 
@@ -19,6 +20,7 @@ from kilonova.scheduler.candidates import VERSION
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.decision_trace import FilterResult
 from kilonova.scheduler.host_state import HostSnapshot
+from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import Verdict, fail
 
 NAME: Final = "Placement"
@@ -103,6 +105,14 @@ def explain_shortage(query: str, snapshot: HostSnapshot, client: PlacementClient
     for row in snapshot.hosts.values():
         result.verdicts.append((row.host, _judge_host(row, parsed, snapshot)))
     return result
+
+
+def omit_ineligible(shortage: FilterResult, request: Request, cell: str | None) -> FilterResult | None:
+    """Return a shortage without the hosts that the request ignores or that are not in `cell`; None if none is left."""
+    ignored = {host.lower() for host in request.spec.ignore_hosts}
+    in_cell = {row.host for row in request.snapshot.hosts.values() if cell in (None, row.cell_uuid)}
+    verdicts = [(host, why) for host, why in shortage.verdicts if host in in_cell and host.lower() not in ignored]
+    return replace(shortage, before=len(verdicts), verdicts=verdicts) if verdicts else None
 
 
 def _judge_host(row: HostRow, parsed: _Query, snapshot: HostSnapshot) -> Verdict:

@@ -25,7 +25,13 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.host_state import HostState
-from kilonova.scheduler.pipeline_stages import build_no_valid_host, order_hosts, restrict_to_named_hosts, run_filters
+from kilonova.scheduler.pipeline_stages import (
+    build_no_valid_host,
+    order_hosts,
+    record_shortage,
+    restrict_to_named_hosts,
+    run_filters,
+)
 from kilonova.scheduler.planner.host_model import LOAD_CLASSES, Destination, HostModel, PlannedServer, Size
 from kilonova.scheduler.planner.placement_view import PlacementView
 from kilonova.scheduler.planner.requests import CandidateHosts, Mask, PlanInputs, Requests, describe_refusal
@@ -91,12 +97,16 @@ class Planner:
         candidates = self._requests.get_candidates(server, request)
         hosts = [host for host in candidates.claims if rule.only is None or self.model.states[host].host in rule.only]
         fitting = [found for host in hosts if (found := self._fit(server, request, candidates, host))]
-        if not fitting and (refusal := rule.refusal or candidates.refusal):
+        is_full = all(found.state.host in request.spec.ignore_hosts for found in fitting)
+        if is_full and (refusal := rule.refusal or candidates.refusal):
             return refusal
         fitting.sort(key=lambda found: found.host)
         states, trace = [found.state for found in fitting], Trace(None, (server.uuid,), request.spec)
         trace.hosts = tuple(state.host for state in states or self.model.states)
         trace.candidates, trace.dropped_by, trace.server = len(trace.hosts), bytearray(len(trace.hosts)), server.uuid
+        if is_full:
+            trace.query = candidates.query
+            record_shortage(request, trace)
         passing, forced = restrict_to_named_hosts(request, states, list(range(len(states))), trace)
         filters = group_policies.get_enforcing_filters(request.group, self._filters) if forced else self._filters
         if not (passing := run_filters(filters, request, states, passing, trace)):

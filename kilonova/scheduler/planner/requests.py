@@ -54,6 +54,7 @@ class CandidateHosts:
     """The hosts that Placement offers for equal requests, with the results of filters that the planner keeps.
 
     claims: the allocation requests by host.
+    query: what Placement was asked.
     refusal: why Placement offered no host before the plan; empty if it offered some.
     offered: the keys of `claims`.
     passing: those that pass the filters which no move affects; None until they have run.
@@ -62,6 +63,7 @@ class CandidateHosts:
     """
 
     claims: dict[int, list[Claim]]
+    query: str
     refusal: str
     offered: Mask
     rejected_at: npt.NDArray[np.int64]
@@ -155,4 +157,4 @@ class Requests:
         }
         offered = np.zeros(len(model.states), dtype=np.bool_)
         offered[list(claims)] = True
-        return CandidateHosts(claims, refusal, offered, np.full(len(model.states), -1))
+        return CandidateHosts(claims, trace.query, refusal, offered, np.full(len(model.states), -1))
