@@ -28,6 +28,8 @@ from kilonova.core.concurrency import threads
 from kilonova.core.errors import Unavailable
 from kilonova.core.text_files import FileInvalid
 
+UNNAMED: Final = "The program"
+"""The name of a fence device whose program is not found."""
 _STATUS_OFF: Final = 2  # the exit code of a fence agent's action `status`
 _NO_RESPONSE: Final = (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH)
 _MAX_OUTPUT: Final = 1 << 16
@@ -100,7 +102,7 @@ class Program:
     def name(self) -> str:
         """The program's file name. A word that is no program may be a whole command line, and is not shown."""
         is_program = _find_program(self.argv[0]) or re.fullmatch(r"fence_\w+", self.argv[0])
-        return os.path.basename(self.argv[0]) if is_program else "The program"
+        return os.path.basename(self.argv[0]) if is_program else UNNAMED
 
     def power_off(self) -> None:
         self._run(self.argv, "off", (0,))
@@ -113,7 +115,7 @@ class Program:
         if self.options is not None:
             code, output = self._run(self.argv, "status", (0, _STATUS_OFF))
             if _UNKNOWN_OPTION in output:
-                raise self._fail(f"has a wrong option. {self._explain(output)}")
+                raise self._fail(f"has a wrong option. {self._explain(output, 'status')}", self.argv)
             return "off" if code == _STATUS_OFF else "on"
         self._locate(self.argv)
         if not self.status_argv:
@@ -130,13 +132,14 @@ class Program:
             try:
                 code = self._wait(command, text, file.fileno())
             except OSError as error:
-                raise self._fail(f"cannot be run: {error.strerror}.") from None
+                raise self._fail(f"cannot be run: {error.strerror}.", argv) from None
             file.seek(max(0, file.seek(0, os.SEEK_END) - _MAX_OUTPUT))
             output = file.read().decode(errors="replace")
         if code is None:
-            raise self._fail(f"has not finished in {self.timeout:g} seconds.")
+            raise self._fail(f"has not finished in {self.timeout:g} seconds.", argv)
         if code not in accepted:
-            raise self._fail(f"has failed with exit code {code}. {self._explain(output)}")
+            how = f"was killed by signal {-code}" if code < 0 else f"has failed with exit code {code}"
+            raise self._fail(f"{how}. {self._explain(output, action)}", argv)
         return code, output
 
     def _wait(self, argv: Sequence[str], text: str, output: int) -> int | None:
@@ -154,19 +157,20 @@ class Program:
 
     def _locate(self, argv: Sequence[str]) -> str:
         if (path := _find_program(argv[0])) is None:
-            what = "is" if argv is self.argv else "has a status_command that is"
-            raise self._fail(f"{what} not installed, or not executable.")
+            raise self._fail("is not installed, or not executable.", argv)
         return path
 
-    def _fail(self, text: str) -> FencingFailed:
-        return FencingFailed(reason=f"{self.name} ({self.origin}) {text}")
+    def _fail(self, text: str, argv: Sequence[str]) -> FencingFailed:
+        which = "" if argv is self.argv else "has a status_command that "
+        return FencingFailed(reason=f"{self.name} ({self.origin}) {which}{text}")
 
-    def _explain(self, output: str) -> str:
+    def _explain(self, output: str, action: str) -> str:
         """Return the known causes that a program's output names, in words that do not come from the output."""
         unknown = [line for name, line in self.lines.items() if f"{_UNKNOWN_OPTION} '{name}=" in output]
         causes = [f"It does not know the option in line {line}." for line in unknown]
         causes += [cause for phrase, cause in _CAUSES.items() if phrase in output.lower()]
-        return " ".join(dict.fromkeys(causes)) or "Run it by hand to see its output, which may contain secrets."
+        what = "it" if action == "off" else "its status_command" if self.options is None else "it with action=status"
+        return " ".join(dict.fromkeys(causes)) or f"Run {what} by hand to see its output, which may contain secrets."
 
 
 def _supervise(timeout: float) -> list[str]:

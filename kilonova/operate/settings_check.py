@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from kilonova.agent import hardware
 from kilonova.agent.settings import AgentSettings
+from kilonova.clients.fencing import FileFencing
 from kilonova.compute import settings as compute
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import database_urls
@@ -18,6 +19,7 @@ from kilonova.conf.config_files import find_option, has_location
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.load import load
 from kilonova.conf.review import Finding, Result, Review, review
+from kilonova.conf.settings import read_settings
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.consoleproxy import settings as consoleproxy
 from kilonova.core import log, log_config
@@ -71,6 +73,7 @@ def check_settings(conf: Any, placement: Any, services: Collection[str], driver:
         (("api", "conductor"), lambda: compute.from_conf(conf)),
         (("api", "conductor"), lambda: PasswordCipher(conf.password_keys)),
         (("api", "conductor"), lambda: _check_notifications(conf)),
+        (("conductor",), lambda: read_settings(FileFencing, conf).load()),
         (("agent",), lambda: find_factory(driver)),
         (("agent",), lambda: _check_agent(conf, driver)),
         (("agent",), lambda: driver == "libvirt.LibvirtDriver" and LibvirtSettings.from_conf(conf)),

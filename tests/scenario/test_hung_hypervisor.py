@@ -1,6 +1,7 @@
 """A host whose hypervisor hangs, as an administrator sees and handles it."""
 
 import json
+from unittest.mock import patch
 
 import pytest
 
@@ -106,7 +107,9 @@ def test_a_host_that_is_enabled_during_a_hang_gets_servers_only_after_it(here):
 
 
 def test_an_operator_fences_only_a_hung_host_whatever_its_mode(here, server, command):
-    assert "reports no fault" in command("ha", "fence", ONE)[1]
+    assert "reports no fault. Drain" in command("ha", "fence", ONE)[1]
+    with patch("kilonova.compute.ha.recoveries._REPORTS_ALL_FAULTS", "99"):
+        assert "cannot report hung storage" in command("ha", "fence", ONE)[1]
     hang(here)
     command("ha", "pause")
     assert "has paused all fencing" in command("ha", "fence", ONE)[1]

@@ -14,11 +14,14 @@ from kilonova.compute.ha import modes, transitions
 from kilonova.core import clock, host_faults, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
+from kilonova.core.releases import is_older
 from kilonova.db.queries import host_recoveries, move_batches
 from kilonova.db.queries import hosts as host_rows
 from kilonova.db.queries.host_recoveries import EVACUATING, INCOMPLETE, OPEN, PENDING, Event, Recovery
 from kilonova.db.queries.move_batches import Member
 from kilonova.sql.connection import Connection
+
+_REPORTS_ALL_FAULTS: Final = "0.3.0"  # the first release of agents that do
 
 
 class RecoveryNotFound(NotFound):
@@ -84,7 +87,7 @@ def order_fencing(api: ApiContext, ctx: Context, host: str) -> Progress:
     with cell.database.write() as connection:
         heartbeat = host_recoveries.lock_agent(connection, host)  # also serializes concurrent orders
         if heartbeat is None or (fault := host_recoveries.get_fault(connection, host)) is None:
-            raise FencingRefused(host=host, why="its agent reports no fault. Drain a working host instead")
+            raise FencingRefused(host=host, why=_explain_no_fault(connection, api, host))
         latest = host_recoveries.find_latest(connection, host)
         if latest is not None and latest.status in OPEN:
             raise FencingRefused(host=host, why=f"it has a recovery that is {latest.status}")
@@ -96,6 +99,16 @@ def order_fencing(api: ApiContext, ctx: Context, host: str) -> Progress:
         host_recoveries.add(connection, recovery)
         connection.after_commit.append(partial(transitions.announce, api, recovery, event))
     return get_latest(api, host)
+
+
+def _explain_no_fault(connection: Connection, api: ApiContext, host: str) -> str:
+    agent = host_rows.find_agent(connection, host, api.settings.service_down_time)
+    if agent is None or not is_older(agent.release, _REPORTS_ALL_FAULTS):
+        return "its agent reports no fault. Drain a working host instead"
+    return (
+        f"its agent reports no fault, but one of release {agent.release} cannot report hung storage or a full disk."
+        " If the host hangs, switch it off yourself: a recovery then begins as for any failed host"
+    )
 
 
 def give_order(api: ApiContext, ctx: Context, host: str, order: str, uuid: str | None = None) -> Progress:

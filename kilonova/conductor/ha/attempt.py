@@ -114,17 +114,19 @@ class Attempt:
             raise _Stop("responding", f"The host is not fenced: only its agent is down or cut off. {response}")
         if hold := _find_hold(self.api, modes.load(self.api.cells.api), self.get_silence(), host):
             raise _Stop(*hold)
-        if not any(self._responds(beat.host, beat.address) for beat in silence.list_reporting()[:_CONTROL_HOSTS]):
-            raise _Stop(
-                "held", "Working hosts do not respond to the check either: see [ha] check_ports and the firewalls."
-            )
+        self._require_working_check(silence)
         self.result = {"responds": False}
 
-    def _responds(self, host: str, address: str | None) -> bool:
-        try:
-            return self.fencing.check(host, address) is not None
-        except FencingFailed:
-            return False
+    def _require_working_check(self, silence: Silence) -> None:
+        """Stop unless a host that sends heartbeats responds to the same check."""
+        reason = "Working hosts do not respond to the check either: see [ha] check_ports and the firewalls."
+        for beat in silence.list_reporting()[:_CONTROL_HOSTS]:
+            try:
+                if self.fencing.check(beat.host, beat.address) is not None:
+                    return
+            except FencingFailed as error:
+                reason = f"The working host {beat.host} cannot be checked for comparison. {error.text}"
+        raise _Stop("held", reason)
 
     def _require_room(self) -> None:
         """Stop unless a server would be recovered. A host that is only cut off may still run them all."""

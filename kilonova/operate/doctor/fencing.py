@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.clients.fencing import FileFencing, Program
+from kilonova.clients.fencing import UNNAMED, FileFencing, Program
 from kilonova.compute.ha import modes
 from kilonova.conf.settings import read_settings
 from kilonova.db.queries import host_recoveries
@@ -70,7 +70,7 @@ def _list_devices(fencing: FileFencing, host: str, devices: list[Program]) -> st
     devices += fencing.list_devices(host)
     if not devices:
         raise CheckWarning("It has none, so an operator has to confirm that it is off.")
-    return ", ".join(device.name for device in devices)
+    return ", ".join(device.name if device.name != UNNAMED else "(not found)" for device in devices)
 
 
 def _check_device(device: Program, *, is_up: bool) -> str:

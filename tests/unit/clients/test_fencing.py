@@ -77,6 +77,14 @@ def test_a_failure_names_host_file_and_line_but_no_option_argument_or_output(fen
 
 
 @pytest.mark.integration
+def test_a_failed_status_query_never_advises_to_run_the_command_that_powers_off(fencing, script):
+    devices = f"[{{command: [/bin/true], status_command: [{script('kill -9 $$')}]}}, {{agent: /bin/false}}]"
+    command, agent = fencing(f"hosts:\n- name: a\n  fence: {devices}").list_devices("a")
+    assert "has a status_command that was killed by signal 9. Run its status_" in describe_failure(command.get_status)
+    assert "exit code 1. Run it with action=status by hand" in describe_failure(agent.get_status)
+
+
+@pytest.mark.integration
 @pytest.mark.skipif(not Path("/usr/sbin/fence_ipmilan").exists(), reason="needs Debian's package fence-agents")
 def test_an_option_that_a_real_agent_does_not_know_is_named_by_its_line(fencing):
     with socket.socket(type=socket.SOCK_DGRAM) as bmc:

@@ -205,6 +205,15 @@ def test_a_client_certificate_needs_its_own_key(write, lines, key):
     assert ["no matching, unencrypted private key" in text for text in warnings] == [True] * (key != "key.pem")
 
 
+@pytest.mark.parametrize(("service", "code"), [("conductor", 2), ("agent", 0)])
+def test_config_check_reads_the_fencing_file_of_a_conductor(write, capsys, service, code):
+    Path("fencing.yaml").write_text("hosts:\n  - name: h1\n    fence: s3cret\n")
+    write("[ha]\nfencing_file = fencing.yaml")
+    assert main(["config", "check", "-q", "-f", "json", "--service", service, "nova.conf"]) == code
+    output = capsys.readouterr().out
+    assert ("fencing.yaml" in output, "s3cret" in output) == (bool(code), False)
+
+
 def test_config_check_reports_all_mistakes_of_a_file_with_a_byte_order_mark(write, capsys):
     write("""\ufeff[DEFAULT]
 transport_url = rabbit://127.0.0.1
