@@ -8,7 +8,7 @@ workflow in `workflows.moves.batch` runs the migrations.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -251,7 +251,7 @@ def plan_drain(
     message = PlanMoves(specs, {one.uuid: one.host or host for one in ready}, live, rules, rule_of)
     planned = api.bus.call(plan_moves, message, ctx=ctx)
     losing = {uuid for uuid, index in rule_of.items() if planned.hosts.get(uuid) not in protecting.sets[index]}
-    reasons |= planned.reasons
+    reasons |= {uuid: reason + describe_harmful(harmful - {host}) for uuid, reason in planned.reasons.items()}
     return [
         Member(server.uuid, server.display_name, "stays", reason=reasons[server.uuid], source=server.host)
         if server.uuid in reasons
@@ -267,6 +267,12 @@ def plan_drain(
         )
         for server in host_servers
     ]
+
+
+def describe_harmful(names: Collection[str]) -> str:
+    """Return a sentence to append that names the hosts which were left out, if there are any."""
+    text = f" Left out, because a migration there has left a server in ERROR or off: {', '.join(sorted(names))}."
+    return text if names else ""
 
 
 def start(

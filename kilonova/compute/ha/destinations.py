@@ -107,7 +107,7 @@ def _describe_excluded(member: Member) -> str:
     text = f" Each of these hosts {LACKS_FILES}: {', '.join(member.refused_by)}." if member.refused_by else ""
     if member.failed_on and member.attempts >= MAX_ATTEMPTS:
         text += f" Its evacuation has failed on {', '.join(member.failed_on)}: {member.failure}"
-    return text
+    return text and f"{text} After a repair, run `kilonova ha retry {member.source}` to try these hosts again."
 
 
 def _build_specs(api: ApiContext, demand: Demand) -> dict[str, RequestSpec]:

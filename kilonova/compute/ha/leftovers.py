@@ -13,7 +13,7 @@ from kilonova.core import states
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
 from kilonova.db.queries import host_recoveries, move_batches, servers
-from kilonova.db.queries.host_recoveries import Recovery
+from kilonova.db.queries.host_recoveries import INCOMPLETE, Recovery
 from kilonova.db.queries.move_batches import Member
 from kilonova.sql.connection import Connection
 
@@ -39,12 +39,37 @@ def review(api: ApiContext, cell: str, recovery: Recovery) -> None:
     left = {member.server: member for member in members if member.status in ("stays", "moving")}
     found = {server.uuid: server for server in servers.get_many(database, sorted(left)) if not server.deleted}
     is_silent = beat is not None and beat.time == recovery.last_heartbeat
+    current = [_update(member, found.get(member.server), recovery.host, is_silent=is_silent) for member in members]
+    needs_room = is_silent and any(_is_protected(api, one) for one in plan.list_servers(api, database, recovery.host))
     if latest is not None and latest.uuid != recovery.uuid:
-        _end(api, cell, recovery, "A later recovery of the host has taken its place.")
-    elif is_silent and any(_is_protected(api, one) for one in plan.list_servers(api, database, recovery.host)):
+        _store(api, cell, recovery, current, "done", "A later recovery of the host has taken its place.")
+    elif not (needs_room or any(_is_protected(api, one) and _is_down(left[uuid], one) for uuid, one in found.items())):
+        _store(api, cell, recovery, current, "done", "No protected server that was left behind is down any more.")
+    elif current != list(members):
+        _store(api, cell, recovery, current, INCOMPLETE, summarize(current))
+    elif needs_room:
         _use_room(api, cell, recovery, members, {uuid: one for uuid, one in found.items() if left[uuid].awaits_room})
-    elif not any(_is_protected(api, server) and _is_down(left[uuid], server) for uuid, server in found.items()):
-        _end(api, cell, recovery, "No protected server that was left behind is down any more.")
+
+
+def summarize(members: Sequence[Member]) -> str:
+    """Return the numbers of servers that a recovery has evacuated, and that it has left behind."""
+    moved = sum(member.status == "moved" for member in members)
+    left = [member for member in members if member.status in ("stays", "moving")]
+    protected = sum(member.priority is not None for member in left)
+    text = f"Servers evacuated: {moved}. Not recovered: {protected} protected, {len(left) - protected} unprotected."
+    waiting = sum(member.awaits_room for member in left)
+    return f"{text} Waiting for room: {waiting}." if waiting else text
+
+
+def _update(member: Member, server: Server | None, host: str, *, is_silent: bool) -> Member:
+    """Return the record of a server after what has happened to it, and to the host, since the evacuations ended."""
+    if member.status != "stays":
+        return member
+    if server is None or (member.awaits_room and server.host != host):
+        return replace(member, status="gone", reason=None, awaits_room=False)
+    if member.awaits_room and not is_silent:
+        return replace(member, reason="It still lacked room when its host returned.", awaits_room=False)
+    return member
 
 
 def _is_protected(api: ApiContext, server: Server) -> bool:
@@ -57,11 +82,13 @@ def _is_down(member: Member, server: Server) -> bool:
     return is_off or server.vm_state == states.ERROR
 
 
-def _end(api: ApiContext, cell: str, recovery: Recovery, reason: str) -> None:
+def _store(api: ApiContext, cell: str, recovery: Recovery, members: Sequence[Member], status: str, reason: str) -> None:
     with api.cells.database(cell).write() as connection:
         if host_recoveries.lock(connection, recovery.uuid) == recovery:
-            transitions.end_waiting(connection, recovery)
-            transitions.set_status(connection, api, recovery, "done", reason)
+            move_batches.set_members(connection, recovery.batch or "", members)
+            if status != INCOMPLETE:
+                transitions.end_waiting(connection, recovery)
+            transitions.set_status(connection, api, recovery, status, reason)
 
 
 def _use_room(

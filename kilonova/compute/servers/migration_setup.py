@@ -25,6 +25,8 @@ from kilonova.sql.connection import Connection
 NO_REQUEST_SPEC: Final = "It has no request spec, so it cannot be scheduled."
 _CHUNK: Final = 500  # servers in one query
 
+_NO_USER: Final = "kilonova"  # in the records of automatic migrations; the API's schema allows no null
+
 
 class SameHostInvalid(Invalid):
     """The requested destination is the server's current host."""
@@ -115,8 +117,8 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
         "source_compute": server.host,
         "source_node": server.node,
         "dest_compute": move.to_host,
-        "user_id": ctx.user_id,
-        "project_id": ctx.project_id,
+        "user_id": ctx.user_id or _NO_USER,
+        "project_id": ctx.project_id or _NO_USER,
     }
     if kind != "evacuation":
         new_flavor = move.flavor.id if move.flavor else server.instance_type_id

@@ -18,7 +18,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.ha import modes, protection
-from kilonova.compute.move_batches import KINDS, find_hindrance
+from kilonova.compute.move_batches import KINDS, describe_harmful, find_hindrance
 from kilonova.compute.move_limits import MoveSlots
 from kilonova.compute.servers import actions, lookup, migration_setup, resize
 from kilonova.compute.servers.action_start import accept_action
@@ -29,6 +29,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import host_workload, migrations, move_batches, move_planning, servers
+from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.move_batches import Batch, Member
 from kilonova.db.queries.move_planning import MoveFacts
 from kilonova.sql.connection import Connection
@@ -48,6 +49,7 @@ from kilonova.workflows.engine.step import (
 )
 from kilonova.workflows.moves import batch_harm
 from kilonova.workflows.moves.batch_steps import (
+    NO_HOST,
     BatchRun,
     create_context,
     get_failure_reason,
@@ -246,7 +248,7 @@ def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: Found
     if migration.status in ("completed", "confirmed", "done"):
         return _end_move(api, run, member, found, None)
     if migration.status not in migrations.UNDER_WAY:
-        return _end_move(api, run, member, found, get_failure_reason(api, run, migration))
+        return _end_move(api, run, member, found, _explain_failure(api, run, migration))
     if migration.status == "finished" and not (member.cross_cell and found.server.task_state):
         try:
             resize.confirm_if_healthy(api, create_context(run), found)
@@ -257,6 +259,13 @@ def _refresh_member(api: ApiContext, run: BatchRun, member: Member, found: Found
                 member = replace(member, host=found.server.host, vm_state=found.server.vm_state)
             return replace(member, harmed_by=member.destination if is_off else None)
     return replace(member, harmed_by=None)
+
+
+def _explain_failure(api: ApiContext, run: BatchRun, migration: Migration) -> str:
+    if not (reason := get_failure_reason(api, run, migration)).startswith(NO_HOST):
+        return reason
+    with api.cells.database(run.database).read() as connection:
+        return reason + describe_harmful(move_planning.list_harmful_hosts(connection) - {migration.source_compute})
 
 
 def _end_move(api: ApiContext, run: BatchRun, member: Member, seen: FoundServer, failure: str | None) -> Member:

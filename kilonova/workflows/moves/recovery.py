@@ -297,11 +297,6 @@ def on_end(api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Wr
 
 def _summarize(batch: Batch) -> tuple[str, str]:
     """Return the final status of a recovery, and its reason."""
-    moved = sum(member.status == "moved" for member in batch.servers)
-    left = [member for member in batch.servers if member.status in ("stays", "moving")]
-    protected = sum(member.priority is not None for member in left)
-    status = "cancelled" if batch.status == "cancelled" else "done"
-    reason = f"Servers evacuated: {moved}. Not recovered: {protected} protected, {len(left) - protected} unprotected."
-    if waiting := sum(member.awaits_room for member in left):
-        reason += f" Waiting for room: {waiting}."
-    return "incomplete" if batch.status == "failed" or (protected and status == "done") else status, reason
+    is_left = any(member.status in ("stays", "moving") and member.priority is not None for member in batch.servers)
+    status = "cancelled" if batch.status == "cancelled" else "incomplete" if is_left else "done"
+    return "incomplete" if batch.status == "failed" else status, leftovers.summarize(batch.servers)

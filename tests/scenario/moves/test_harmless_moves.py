@@ -92,7 +92,7 @@ def get_plan(command):
 
 
 def list_destinations(here):
-    return [row["dest_compute"] for row in reversed(here.admin.get("/os-migrations")["migrations"])]
+    return [row["dest_compute"] for row in reversed(here.admin.at("2.80").get("/os-migrations")["migrations"])]
 
 
 def read_metrics(here):
@@ -120,6 +120,31 @@ def test_a_server_without_room_alerts_takes_free_room_and_starts_when_its_host_r
     here.admin.ok("DELETE", f"/faults/{fault}", service=LAB, status=204)
     wait_for(here, "done")
     assert (locate(here, stopped), command("ha", "status")[0]) == ([("SHUTOFF", ONE)], 0)
+
+
+def test_the_report_of_an_incomplete_recovery_follows_deletions_and_the_return_of_the_host(here, command):
+    _, deleted, waiting = add(here, ONE, 3)
+    add(here, TWO, 2, policy="off")
+    disable(here, THREE, FOUR)
+    fault = fail(here, command)
+    wait_for(here, "incomplete")
+    assert list_destinations(here) == [TWO]
+    delete(here.admin, deleted)
+    wait_until(lambda: get_recovery(here, ONE)["reason"].endswith("1 protected, 0 unprotected. Waiting for room: 1."))
+    here.admin.ok("DELETE", f"/faults/{fault}", service=LAB, status=204)
+    records = {one["server"]: one for one in wait_for(here, "done")["servers"]}
+    assert (records[deleted]["status"], "its host returned" in records[waiting]["reason"]) == ("gone", True)
+
+
+def test_the_reason_names_what_the_other_hosts_lack_even_if_the_source_has_room(here, command):
+    (server,) = add(here, ONE)
+    for host in (TWO, THREE, FOUR):
+        add(here, host, 3, policy="off")
+    here.advance(60)
+    act(here.admin, server, "migrate")
+    here.settle()
+    assert "it needs 1,024 MB of memory, the largest of 3 hosts has 0" in command("explain", server)[1]
+    assert "3 hosts: needs 1024 MB of memory, 0 are free" in " ".join(command("ha", "plan", ONE)[1].split())
 
 
 def test_a_server_whose_evacuations_fail_alerts_until_it_runs_on_its_returned_host(here, command):
@@ -313,6 +338,9 @@ def test_a_drain_avoids_a_host_that_has_harmed_a_server(here, command):
     code, text = command("host", "drain", ONE, "--parallel=1")
     assert (code, "harmed: 1" in text) == (1, True)
     assert sorted(locate(here, servers)) == [("ACTIVE", THREE), ("ACTIVE", FOUR), ("ERROR", TWO)]
+    disable(here, ONE)
+    for more in (["--plan"], []):
+        assert f"in ERROR or off: {TWO}." in " ".join(command("host", "drain", THREE, *more)[1].split())
 
 
 def test_a_drain_ends_when_moves_to_two_hosts_have_left_guests_crashed(here, command, monkeypatch):
