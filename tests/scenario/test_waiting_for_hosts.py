@@ -81,7 +81,7 @@ def test_no_volume_is_reserved_for_a_host_that_is_down(running: RunningCloud, se
     host = running.admin.get(f"/servers/{server['id']}")["server"]["OS-EXT-SRV-ATTR:host"]
     add_fault(running, "agent-silent", host=host)
     path, body = f"/servers/{server['id']}/os-volume_attachments", {"volumeAttachment": {"volumeId": wanted}}
-    assert running.demo.at("2.100").refused(500, "POST", path, body).endswith("is down.")
+    assert running.demo.at("2.100").refused(503, "POST", path, body).endswith("is down.")
     assert running.demo.get(f"/volumes/{wanted}", service=VOLUME)["volume"]["status"] == "available"
     running.demo.at("2.101").ok("POST", path, body, status=202)
 

@@ -182,5 +182,5 @@ def test_a_deployment_can_refuse_lists_that_lack_servers(tmp_path: Path) -> None
     with start_cloud(tmp_path / "state", hosts=1, config=option) as cloud:
         server = boot_bare(cloud.demo)["id"]
         move_to_down_cell(cloud, server)
-        assert "does not answer" in cloud.demo.at("2.68").refused(500, "GET", "/servers")
+        assert "does not answer" in cloud.demo.at("2.68").refused(503, "GET", "/servers")
         assert [row["id"] for row in cloud.demo.at("2.69").get("/servers")["servers"]] == [server]
