@@ -29,5 +29,8 @@ class Cluster(ABC):
         """Return the machine that clients use, if they use only one."""
         return None  # noqa: RET501 - others return a machine
 
+    def rejoin(self, machine):  # noqa: B027 - most clusters need nothing
+        """Do what the manual asks of an operator after a machine was frozen."""
+
     def wait_until_whole(self):
         wait_until(lambda: self.is_whole() and self.serves(), RECOVERS_WITHIN, interval=1, explain=lambda: self.name)

@@ -192,6 +192,8 @@ class Faults:
                 }.get(how, [])
                 stack.callback(network.restore, *(network.drop(*pair) for pair in pairs))
                 if how == "freeze":
+                    if cluster is not None:
+                        stack.callback(cluster.rejoin, machine)
                     machine.send_signal(signal.SIGSTOP)
                     stack.callback(machine.send_signal, signal.SIGCONT)
                 elif how in ("kill", "stop"):

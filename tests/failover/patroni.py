@@ -15,14 +15,13 @@ from tests.failover.cluster import Cluster
 from tests.failover.network import run, succeeds
 
 VIRTUAL_IP = "198.18.200.1"
-_STUCK_AFTER = 90  # seconds
 _PSQL = ("psql", "-X", f"postgresql://postgres@{VIRTUAL_IP}/postgres", "-c")
 
 
 class Patroni(Cluster):
     def __init__(self, network, size):
         super().__init__(network, "db", size)
-        self._primary, self._missing_since, self._checked_at = None, {}, 0.0
+        self._primary = None
         members = ",".join(f"{one.name}=http://{one.address}:2380" for one in self.machines)
         for machine in self.machines:
             run(*machine.enter, "ip", "address", "add", f"{VIRTUAL_IP}/32", "dev", "lo")
@@ -32,7 +31,7 @@ class Patroni(Cluster):
                 "etcd", "--name", machine.name, "--data-dir", machine.data / "etcd", "--initial-cluster", members,
                 "--listen-client-urls", clients, "--advertise-client-urls", clients, "--listen-peer-urls", peers,
                 "--initial-advertise-peer-urls", peers, "--heartbeat-interval", 300, "--election-timeout", 3000,
-                program=["etcd"],
+                "--enable-v2", program=["etcd"],
             )  # fmt: skip
             (machine.data / "patroni.yml").write_text(json.dumps(self._configure(machine)))
             program = ["env", f"--chdir={machine.data}", "/usr/bin/patroni"]
@@ -46,7 +45,8 @@ class Patroni(Cluster):
             "scope": "kilonova",
             "name": machine.name,
             "restapi": {"listen": f"{machine.address}:8008", "connect_address": f"{machine.address}:8008"},
-            "etcd3": {"hosts": [f"{one.address}:2379" for one in self.machines]},
+            # With etcd's API v3, Patroni 3.0.2 lets a former primary overwrite the leader lock, which loses commits.
+            "etcd": {"hosts": [f"{one.address}:2379" for one in self.machines]},
             "watchdog": {"mode": "off"},
             "bootstrap": {"dcs": shared, "initdb": [{"encoding": "UTF8"}, {"locale": "C"}, "data-checksums"]},
             "postgresql": {
@@ -89,38 +89,22 @@ class Patroni(Cluster):
     def create_database(self, name):
         run(*_PSQL, f"CREATE DATABASE kilonova_{name}")
 
-    def _rebuild_stuck_standbys(self):
-        """Do what an operator would, while no fault lasts: after a crash, a standby may never stream again."""
-        now, streaming = time.monotonic(), {one["application_name"] for one in self._list_standbys()}
-        earlier, self._checked_at = self._missing_since if now - self._checked_at < 10 else {}, now
-        missing = [one for one in self.machines if one is not self._primary and one.name not in streaming]
-        self._missing_since = {one: earlier.get(one, now) for one in missing}
-        for machine in (one for one in missing if now - self._missing_since[one] > _STUCK_AFTER):
-            del self._missing_since[machine]
-            _ask(machine, "reinitialize", b'{"force": true}')
-
-    def _list_standbys(self):
-        standbys = _ask(self._primary, "primary").get("replication", []) if self._primary else []
-        return [one for one in standbys if one["state"] == "streaming"]
-
     def serves(self, failed=()):
-        if not failed:
-            self._rebuild_stuck_standbys()
         write = "CREATE TABLE IF NOT EXISTS writes (); INSERT INTO writes DEFAULT VALUES"
         return self._primary not in (None, *failed) and succeeds(*_PSQL, write)
 
     def is_whole(self):
-        self._rebuild_stuck_standbys()
-        states = sorted(one["sync_state"] for one in self._list_standbys())
+        standbys = _ask(self._primary, "primary").get("replication", []) if self._primary else []
+        states = sorted(one["sync_state"] for one in standbys if one["state"] == "streaming")
         return states == ["async", "sync"] or len(self.machines) == 1
 
     def find_primary(self):
         return self._primary
 
 
-def _ask(machine, path, body=None):
+def _ask(machine, path):
     """Return the response of a node's Patroni, which is empty unless its status is 200."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with suppress(OSError, ValueError), opener.open(f"http://{machine.address}:8008/{path}", body, 1) as response:
+    with suppress(OSError), opener.open(f"http://{machine.address}:8008/{path}", timeout=1) as response:
         return json.load(response)
     return {}

@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import threading
+import time
 from contextlib import suppress
 
 import amqp
@@ -72,6 +73,13 @@ class RabbitMQ(Cluster):
     def serves(self, failed=()):
         """Each node must serve a client that reconnects, with the queues that were created on each node."""
         return all(_probe(one, self._queues) for one in self.machines if one not in failed)
+
+    def rejoin(self, machine):
+        """With Mnesia, a node that was excluded while it was frozen stays apart until it is restarted."""
+        time.sleep(5)
+        if "running_partitioned_network" in machine.processes[0].output:
+            machine.kill()
+            machine.start()
 
     def is_whole(self):
         return self.serves()
