@@ -35,6 +35,7 @@ class Faults:
     def apply(self, kind, how=None):
         """Apply a fault, end it, and wait until the clusters are whole. how: the breakage, if not the seed's."""
         cluster, chosen = self._chance.choice(self._clusters), self._chance.choice((*BREAKAGES, "split"))
+        cluster.wait_until_whole()  # a node may have failed late after the last fault
         self.kinds[kind](cluster, how or chosen)
         self._region.history.outages[-1].ended = time.monotonic()
         cluster.wait_until_whole()

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import threading
 import time
@@ -82,6 +83,11 @@ class RabbitMQ(Cluster):
             machine.start()
 
     def is_whole(self):
+        """After a partition, the replica of a queue can crash in RabbitMQ 4.2. Its node is restarted."""
+        for machine in self.machines:
+            if re.search(r"State machine \S+ terminating", machine.processes[0].output):
+                machine.kill()
+                machine.start()
         return self.serves()
 
 

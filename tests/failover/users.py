@@ -59,6 +59,7 @@ class User(threading.Thread):
         self._chance, self._history, self._groups, self._volumes = random.Random(seed), region.history, groups, volumes
         self._image, self._network = image(self._member), network(self._member)
         self._servers, self._seen = {}, set()  # each server's open operation with its test of completion, or None
+        self._deleted = set()  # the servers whose deletion was, or may have been, accepted
         self.finish, self.give_up, self.has_finished = threading.Event(), threading.Event(), False
 
     def run(self):
@@ -105,6 +106,7 @@ class User(threading.Thread):
 
     def _begin(self, operation, is_done):
         self._history.operations.append(operation)
+        self._deleted.update([operation.server] if operation.kind == "delete" else [])
         self._end(operation.server, "superseded")
         self._servers[operation.server] = operation, is_done
 
@@ -116,8 +118,8 @@ class User(threading.Thread):
     def _visit(self, id_):
         response, pending = self._admin.request("GET", f"/servers/{id_}"), self._servers[id_]
         is_deleting = bool(pending) and pending[0].kind == "delete"
-        if response.status == 404 and is_deleting:
-            self._end(id_, "completed")
+        if response.status == 404 and id_ in self._deleted:  # a deletion that got 503 can take effect much later
+            self._end(id_, "completed" if is_deleting else "superseded")
             del self._servers[id_]
         if response.status != 200 or (server := response.body["server"])["status"] == "UNKNOWN":
             return
