@@ -1,16 +1,17 @@
-"""A host that falls silent during a build may have run its commands, or get them later. No server runs twice."""
+"""A host that falls silent may have run its commands, or get them when it returns. No server runs twice."""
 
 from contextlib import contextmanager
 
 import pytest
 
 from kilonova.bus.calls import COMMANDS
-from kilonova.bus.guest_commands import guest_power, guest_spawn
+from kilonova.bus.guest_commands import guest_activate, guest_power, guest_spawn, guest_unpack
 from kilonova.core import clock, states
 from kilonova.db.queries import servers, services
 from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
 from tests.workflows.invariants import get_live_servers, running_twice
-from tests.workflows.scenarios import boot
+from tests.workflows.move_requests import after, migrate, offload, revert, shelve, unshelve
+from tests.workflows.scenarios import boot, booted
 
 AGENT = "agent-1"
 
@@ -36,6 +37,15 @@ def cutting_off(cloud, monkeypatch, first, *, is_fenced=False):
         yield waiting
 
 
+def restart_agent(cloud, waiting):
+    cloud.stop_agent()
+    cloud.start_agent()
+    for row, request in waiting:
+        cloud.process.bus.cast(row, request, to=AGENT)
+    cloud.process.pool.run()  # before the first heartbeat
+    cloud.work()
+
+
 @pytest.mark.parametrize("is_paused", [False, True])
 def test_a_returning_host_does_not_create_the_guest_of_a_build_that_went_on(clouds, monkeypatch, is_paused):
     cloud = clouds(slow_plug=is_paused)
@@ -44,13 +54,24 @@ def test_a_returning_host_does_not_create_the_guest_of_a_build_that_went_on(clou
         cloud.run()
     silent, server = waiting[0][1].ticket.host, get_live_servers(cloud)[uuid][1]
     assert (server.vm_state, server.host != silent) == (states.ACTIVE, True)
-    cloud.stop_agent()
-    cloud.start_agent()
-    for row, request in waiting:
-        cloud.process.bus.cast(row, request, to=AGENT)
-    cloud.process.pool.run()  # before the first heartbeat
-    cloud.work()
+    restart_agent(cloud, waiting)
     assert (list(cloud.guests_on(silent)), running_twice(cloud)) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("before", "move", "first"),
+    [((), migrate, guest_unpack), ((migrate,), revert, guest_activate), ((shelve, offload), unshelve, guest_spawn)],
+    ids=["migrate", "revert", "unshelve"],
+)
+def test_a_returning_host_starts_no_guest_for_a_move_that_has_given_it_up(cloud, monkeypatch, before, move, first):
+    uuid = after(cloud, booted(cloud)[0], *before).uuid
+    with cutting_off(cloud, monkeypatch, first) as waiting:
+        move(cloud, uuid)
+        cloud.run()
+    assert waiting[-1][1].ticket.undoing, "this agent serves all hosts, but a real one gets no other sign of it"
+    restart_agent(cloud, waiting)
+    assert {guest.power_state for guest in cloud.guests_on(waiting[0][1].ticket.host)} <= {states.SHUTDOWN}
+    assert get_live_servers(cloud)[uuid][1].power_state == states.RUNNING
 
 
 @pytest.mark.parametrize("start", [guest_spawn, guest_power], ids=lambda row: row.name)

@@ -64,7 +64,6 @@ def build() -> Workflow[Build, BuildState]:
 
 
 def _list_steps() -> tuple[Step[Build, BuildState], ...]:
-    destroy = command(guest_destroy, build=_build_destroy_request, host=_get_host, seconds=600)
     return (
         Step(
             "claim",
@@ -107,7 +106,9 @@ def _list_steps() -> tuple[Step[Build, BuildState], ...]:
                 _get_host,
                 lambda api, run: not vif_plugging.should_start_paused(api, run.state.vifs),
             ),
-            agent_commands.build_spawn_undo(destroy, _get_host, wait_if_unserved=False),
+            agent_commands.build_creation_undo(
+                guest_destroy, _build_destroy_request, _get_host, wait_if_unserved=False, seconds=600
+            ),
             why="The guest starts paused while its interfaces are not plugged: it must not boot without its network.",
             task_state="spawning",
         ),

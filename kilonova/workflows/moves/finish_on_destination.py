@@ -23,7 +23,6 @@ from kilonova.core.pci.placement import get_providers
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import block_devices, console_tokens, servers, shares
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import NOTHING, TRIES, AnyRun, Done, Failure, Outcome, Step, StepFunction, Write
 from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.moves.connect_destination import build_destination_server, revoke_shares
@@ -251,9 +250,7 @@ SPAWN: Final[MoveStep] = Step(
     agent_commands.build_command_step(
         guest_spawn, _build_spawn_request, get_destination_host, agent_commands.try_another_host, done=store_topology
     ),
-    agent_commands.build_spawn_undo(
-        command(guest_destroy, build=_build_destroy_request, host=get_destination_host), get_destination_host
-    ),
+    agent_commands.build_creation_undo(guest_destroy, _build_destroy_request, get_destination_host),
     why="The guest starts paused, in the place of any guest that the server has left on this host earlier.",
 )
 PLUG: Final[MoveStep] = Step(

@@ -100,9 +100,7 @@ def resize() -> Workflow[Move, MoveState]:
                     done=_on_migration_finished,
                     seconds=_COPY_TIMEOUT_S,
                 ),
-                agent_commands.build_command_step(
-                    guest_discard, _build_discard_new_request, get_destination_host, agent_commands.leave_guest
-                ),
+                agent_commands.build_creation_undo(guest_discard, _build_discard_new_request, get_destination_host),
                 why="The destination claims CPUs and devices, and copies the disks. The undo keeps the original.",
                 task_state="resize_finish",
                 event="compute_finish_resize",
@@ -141,9 +139,7 @@ def revert_resize() -> Workflow[Move, MoveState]:
             agent_commands.build_command_step(
                 guest_activate, _build_activate_request, get_destination_host, agent_commands.fail
             ),
-            agent_commands.build_command_step(
-                guest_power, _build_stop_original_request, get_destination_host, agent_commands.leave_guest
-            ),
+            agent_commands.build_creation_undo(guest_power, _build_stop_original_request, get_destination_host),
             why="The original starts paused. If its host has lost it, the server keeps the copy.",
         ),
         PLUG,

@@ -97,14 +97,17 @@ def build_start_step(
     return do
 
 
-def build_spawn_undo(
-    destroy: StepFunction[Any, Any], host: HostGetter, *, wait_if_unserved: bool = True
+def build_creation_undo(
+    row: Call[Any, Any], build: RequestBuilder, host: HostGetter, *, wait_if_unserved: bool = True, **more: Any
 ) -> StepFunction[Any, Any]:
-    """Wrap the undo of a step that creates a guest, so that a host whose agent stays down does not create it later.
+    """Return the undo of a step that creates a guest, such that a host whose agent stays down won't create it later.
 
     The step's command may wait in the broker, so one of the rollback is queued behind it, and makes the agent drop it.
     That one only powers the guest off, because another host may use its disks by then.
+
+    row, build, more: the command that undoes the step, as for `commands.command`.
     """
+    remove = command(row, build=build, host=host, **more)
 
     def undo(api: ApiContext, run: AnyRun) -> Outcome[Any]:
         def give_up(_run: AnyRun, target_host: str) -> Outcome[Any]:
@@ -113,7 +116,7 @@ def build_spawn_undo(
                 _cast(api, run, guest_power, Power(ticket, "shutdown", 0, if_there=True), agent.agent)
             return leave_guest(run, target_host)
 
-        return while_agent_up(destroy, host, give_up, wait_if_unserved=wait_if_unserved)(api, run)
+        return while_agent_up(remove, host, give_up, wait_if_unserved=wait_if_unserved)(api, run)
 
     return undo
 
