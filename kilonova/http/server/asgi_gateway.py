@@ -87,12 +87,14 @@ class Gateway:
         self._heavy_workers = WorkerPool("http-heavy", settings.workers, settings.most_workers, 0.5, host_waits)
         self._uploads = WorkerPool("upload", settings.uploads, settings.uploads, 0.5)
         self._waiting = WorkerPool("http-waiting", settings.waiting, settings.waiting, 0.5)
+        # Otherwise a load balancer drops every process whose threads all wait for a database or for Keystone.
+        self._probes = {path: WorkerPool("http-probe", 1, 4, 0.5) for path in monitoring_paths.ALL}
         self._heavy: OrderedDict[int, None] = OrderedDict()
         self.is_stopping: Callable[[], bool] = lambda: False
 
     def close(self) -> None:
         """Stop the threads of all worker pools."""
-        for pool in (self._workers, self._heavy_workers, self._uploads, self._waiting):
+        for pool in (self._workers, self._heavy_workers, self._uploads, self._waiting, *self._probes.values()):
             pool.close()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
@@ -117,6 +119,7 @@ class Gateway:
         workers = self._heavy_workers if request_key in self._heavy else self._workers
         if self._waits_for_others(environ["PATH_INFO"]):
             workers = self._waiting
+        workers = self._probes.get(environ["PATH_INFO"], workers)
         body = RequestBody(connection, receive, environ)
         if body.more and self._streamed.has(environ["REQUEST_METHOD"], environ["PATH_INFO"]):
             workers, environ["wsgi.input"] = self._uploads, io.BufferedReader(body, _UPLOAD_BUFFER_SIZE)

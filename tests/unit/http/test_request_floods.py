@@ -106,6 +106,12 @@ def test_a_request_whose_client_left_before_its_turn_is_dropped() -> None:
     assert app.paths == ["/slow", "/stayed"]
 
 
+@pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz"])
+def test_health_checks_get_a_response_while_all_workers_are_blocked(path):
+    with occupied(App()) as queue:
+        assert until_closed(queue(path)).endswith(b"kk")
+
+
 def test_queued_requests_of_one_address_do_not_keep_another_address_out() -> None:
     app = App()
     with occupied(app, connections=3) as queue:
