@@ -79,16 +79,28 @@ class RabbitMQ(Cluster):
         """With Mnesia, a node that was excluded while it was frozen stays apart until it is restarted."""
         time.sleep(5)
         if "running_partitioned_network" in machine.processes[0].output:
-            machine.kill()
-            machine.start()
+            _restart(machine)
+
+    def wait_until_whole(self):
+        """A node of RabbitMQ 3.10 can stay paused if a partition ends while it pauses. It is restarted."""
+        with suppress(AssertionError):
+            wait_until(lambda: all(_probe(one, []) for one in self.machines), RECOVERS_WITHIN / 2, interval=1)
+        for machine in (one for one in self.machines if not _probe(one, [])):
+            _restart(machine)
+        super().wait_until_whole()
 
     def is_whole(self):
         """After a partition, the replica of a queue can crash in RabbitMQ 4.2. Its node is restarted."""
         for machine in self.machines:
             if re.search(r"State machine \S+ terminating", machine.processes[0].output):
-                machine.kill()
-                machine.start()
+                _restart(machine)
         return self.serves()
+
+
+def _restart(machine):
+    print(f"           {machine} is restarted, because it has not rejoined properly", flush=True)
+    machine.kill()
+    machine.start()
 
 
 def _probe(machine, queues):
