@@ -102,7 +102,8 @@ def test_doctor_checks_each_fence_device_and_switches_nothing_off(tmp_path, off_
     assert checks["fence device 2 of host2"]["details"] == "fence_ipmilan: on"
     assert "198.51.100.2" in checks["second check of host2"]["details"]
     assert (PASSWORD in json.dumps(checks), off_file.exists()) == (False, False)
-    for old, new, text in (("lanplus", "lanplus: 1, lanpuls", "unknown option"), (PASSWORD, "wrong", "exit code 1")):
+    mistakes = (("lanplus", "lanplus: 1, lanpuls", "not know the option in line 8"), (PASSWORD, "wrong", "exit code 1"))
+    for old, new, text in mistakes:
         (tmp_path / "wrong.yaml").write_text(FILE.replace(old, new))
         checks = doctor(tmp_path, [ETC / "kilonova.conf"], f"[ha]\nfencing_file = {tmp_path}/wrong.yaml")
         assert text in checks["fence device 2 of host2"]["details"]

@@ -6,6 +6,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
+from kilonova.core.releases import OLDEST_AGENT_RELEASE
 from tests.openstack import ceph
 from tests.openstack.access import ETC, HOSTS, agents_with, control, other_host, restart_agent, virsh, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
@@ -35,7 +36,11 @@ def running_from(host, path):
 
 @pytest.fixture(scope="module")
 def release():
-    return export("cd224b9", ETC.parent / "cd224b9")
+    """Its agent poses as a supported one, because the control plane gives no server to an older one."""
+    folder = export("cd224b9", ETC.parent / "cd224b9")
+    file, claim = folder / "kilonova/agent/inventory.py", f'stats={{"kilonova_release": "{OLDEST_AGENT_RELEASE}", '
+    file.write_text(file.read_text().replace("stats={", claim))
+    return folder
 
 
 @pytest.fixture(scope="module")
