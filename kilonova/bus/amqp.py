@@ -311,7 +311,12 @@ class AmqpBus:
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}
         _run_in_parallel([server.stop for server in servers], "servers", library_shortcuts.HANDLER_STOP_TIMEOUT)
-        _run_in_parallel([self._transport.cleanup], "groups of connections", _CONNECTION_CLOSE_TIMEOUT)
+        self._nodes.is_closed = True
+        _run_in_parallel([self._close_transport], "groups of connections", _CONNECTION_CLOSE_TIMEOUT)
+
+    def _close_transport(self) -> None:
+        self._node_check.stop(library_shortcuts.HANDLER_STOP_TIMEOUT)  # a running check still uses the transport
+        self._transport.cleanup()
 
     def _start_node_check(self) -> None:
         with self._lock:

@@ -16,6 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 import kombu
+from kombu.exceptions import OperationalError
 from oslo_messaging import TransportOptions
 from oslo_messaging._drivers import common, impl_rabbit
 
@@ -40,12 +41,13 @@ class Nodes:
 
     current: the number of changes so far, and the URL of the node in use; empty if there is only one.
     confirmed_at: the monotonic time at which the broker last confirmed a message.
+    is_closed: set it before closing the transport. It ends the attempts to connect, which have no other limit.
     """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._cycle: Iterator[str] | None = None
-        self.current, self.confirmed_at = (0, ""), clock.monotonic()
+        self.current, self.confirmed_at, self.is_closed = (0, ""), clock.monotonic(), False
 
     def join(self, connection: kombu.Connection) -> None:
         """Take the list of nodes and the failover strategy from the transport's first connection."""
@@ -107,6 +109,8 @@ class _KombuConnection(kombu.Connection):  # type: ignore[misc]
 
     def _connect_to_current(self) -> Any:
         self.collect()
+        if self._nodes.is_closed:
+            raise OperationalError("the transport is closed")  # kombu does not retry after this error
         self._node = self._nodes.current
         if self._node[1]:
             self.switch(self._node[1])
@@ -144,6 +148,9 @@ class _Connection(impl_rabbit.Connection):  # type: ignore[misc]
         return bool(getattr(getattr(self.channel, "connection", None), "connected", False))
 
     def ensure_connection(self) -> None:
+        if self._nodes.is_closed and getattr(self, "_heartbeat_thread", None):
+            self._heartbeat_exit_event.set()  # the library does not close a connection that was in use
+            return
         if not isinstance(self.connection, _KombuConnection):  # the constructor has just created it
             consumes = self.purpose == common.PURPOSE_LISTEN
             self.connection = _KombuConnection(self._url, self.connection, self._nodes, consumes=consumes)

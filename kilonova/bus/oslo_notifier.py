@@ -95,8 +95,9 @@ class Notifier:
 
     def __init__(self, options: cfg.ConfigOpts, versioned_topics: tuple[str, ...]) -> None:
         self._transport = messaging.get_notification_transport(options)
+        self._nodes: node_failover.Nodes | None = None
         if _BROKER_DRIVERS & set(options.oslo_messaging_notifications.driver):
-            node_failover.install(self._transport)
+            self._nodes = node_failover.install(self._transport)
             _choose_queue_type(options, self._transport)
         serializer = _ContextSerializer()
         self._by_format = {
@@ -113,4 +114,6 @@ class Notifier:
 
     def close(self) -> None:
         """Close the connections to the broker."""
+        if self._nodes is not None:
+            self._nodes.is_closed = True
         self._transport.cleanup()

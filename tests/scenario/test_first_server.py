@@ -76,14 +76,15 @@ def assert_placed(here: RunningCloud, server: str) -> None:
 
 
 class _NoConnections:
-    """Refuses every connection that a thread other than the test's opens."""
+    """Refuses every connection of a new thread, and those to `port` of any thread but the test's."""
 
-    def __init__(self, patch: pytest.MonkeyPatch) -> None:
+    def __init__(self, patch: pytest.MonkeyPatch, port: int) -> None:
         self.refused: list[Any] = []
-        test, real = threading.current_thread(), socket.socket.connect
+        test, earlier, real = threading.current_thread(), set(threading.enumerate()), socket.socket.connect
 
         def connect(this: socket.socket, address: Any) -> None:
-            if threading.current_thread() is not test and this.family != socket.AF_UNIX:
+            thread = threading.current_thread()
+            if thread is not test and this.family != socket.AF_UNIX and (thread not in earlier or address[1] == port):
                 self.refused.append(address)
                 raise AssertionError(f"a connection to {address}")
             real(this, address)
@@ -97,7 +98,7 @@ def test_one_http_thread_is_enough_because_the_cloud_never_calls_its_own_socket(
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    connections = _NoConnections(monkeypatch)
+    connections = _NoConnections(monkeypatch, port)
     cloud = all_in_one(settings(tmp_path / "state", port=port))
     server = create_http_server(cloud, ServerSettings(workers=1, most_workers=1))
     server.start()

@@ -61,6 +61,13 @@ def test_oslo_messaging_listens_through_the_connections_that_we_adapt() -> None:
     assert list(inspect.signature(ConnectionPool.create).parameters) == ["self", "purpose", "retry"]
 
 
+def test_oslo_messaging_ends_its_heartbeat_thread_by_the_event_that_we_set() -> None:
+    """It is used in kilonova/bus/node_failover.py."""
+    from oslo_messaging._drivers.impl_rabbit import Connection
+
+    assert {"_heartbeat_thread", "_heartbeat_exit_event"} <= set(Connection._heartbeat_stop.__code__.co_names)
+
+
 def test_a_policy_check_takes_the_same_arguments() -> None:
     from oslo_policy import _checks
 

@@ -2,6 +2,7 @@
 
 import threading
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -175,6 +176,41 @@ def test_notifications_leave_a_silent_node(cluster):
     notifier.send(notification)
     assert set(nodes.list_used()) > set(frozen)
     notifier.close()
+
+
+@pytest.mark.parametrize("kind", ["server", "cast", "notification"])
+def test_nothing_reconnects_after_closing_in_an_outage(cluster, monkeypatch, kind):
+    nodes, earlier, attempts = cluster(2), set(threading.enumerate()), Counter()
+    connect = node_failover._KombuConnection._connect_to_current
+    notification = Notification("thing.update", "api:host", {}, True, {})
+    if kind == "notification":
+        sender = oslo_notifier.Notifier(oslo_notifier.build_notifier_options(nodes.conf), ("versioned_notifications",))
+        sender.send(notification)
+    else:
+        sender = nodes.open_bus()
+        sender.connect()
+    if kind == "server":
+        sender.serve("agent", HANDLERS, address="n0")
+
+    def count_and_connect(connection):
+        attempts[threading.current_thread().name] += 1
+        return connect(connection)
+
+    def send():
+        if kind == "notification":
+            sender.send(notification)
+        else:
+            with suppress(BrokerUnavailable):
+                sender.cast(calls.hosts_changed, calls.HostsChanged())
+
+    monkeypatch.setattr(node_failover._KombuConnection, "_connect_to_current", count_and_connect)
+    for relay in nodes.relays:
+        relay.close()
+    if kind != "server":
+        threading.Thread(target=send, name="sender", daemon=True).start()
+    wait_until(lambda: attempts["broker-check" if kind == "server" else "sender"] or attempts["Rabbit-heartbeat"] > 4)
+    sender.close()
+    wait_until(lambda: set(threading.enumerate()) <= earlier, explain=lambda: str(threading.enumerate()))
 
 
 def test_a_call_without_a_sign_of_life_is_given_up_and_never_executed(cluster, monkeypatch):
