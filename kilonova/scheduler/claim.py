@@ -13,6 +13,7 @@ from kilonova.core import json
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import VERSION
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -73,8 +74,8 @@ def release(client: PlacementClient, servers: Iterable[str]) -> None:
     for server in servers:
         try:
             client.delete_allocations(server)
-        except KilonovaError:
-            LOG.exception("Failed to release the allocations of server %s", server)
+        except KilonovaError as error:
+            log_failure(LOG, error, "Failed to release the allocations of server %s", server)
 
 
 class Claims:
@@ -137,8 +138,8 @@ class Claims:
         for server, before in self._previous.items():
             try:
                 self._restore(server, before)
-            except KilonovaError:
-                LOG.exception("Failed to release the allocations of server %s", server)
+            except KilonovaError as error:
+                log_failure(LOG, error, "Failed to release the allocations of server %s", server)
         self._previous = {}
 
     def _restore(self, server: str, before: Doc) -> None:

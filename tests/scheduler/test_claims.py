@@ -12,11 +12,12 @@ import pytest
 from kilonova.bus.calls import Destinations
 from kilonova.cells import group_hosts
 from kilonova.clients.placement import AllocationRefused, ConsumerConflict
-from kilonova.clients.rest import RemoteUnavailable
+from kilonova.clients.rest import RemoteInvalid, RemoteUnavailable
 from kilonova.core import ids
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec
 from kilonova.scheduler import pipeline, registry
+from kilonova.scheduler.claim import release
 from kilonova.scheduler.host_selector import HostSelector
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.plugins import Filter
@@ -226,6 +227,20 @@ def test_a_claim_whose_answer_got_lost_leaves_nothing_claimed(cloud: Cloud) -> N
     with pytest.raises(RemoteUnavailable):
         ask(scheduler(cloud), build_request_spec())
     assert (cloud.placement.consumers, cloud.placement.used()) == ({}, 0)
+
+
+@pytest.mark.parametrize("error", [RemoteUnavailable, RemoteInvalid])
+def test_a_failed_release_is_logged_with_a_traceback_unless_placement_is_down(cloud: Cloud, caplog, error) -> None:
+    def fail(*_words: Any, **_more: Any) -> bool:
+        raise error(service="placement", reason="no")
+
+    cloud.add_hosts("a")
+    cloud.placement.claim = cloud.placement.delete_allocations = fail
+    with pytest.raises(error):
+        ask(scheduler(cloud), build_request_spec())
+    release(cloud.placement, several(2))
+    records = [record for record in caplog.records if record.getMessage().startswith("Failed to release")]
+    assert [bool(record.exc_info) for record in records] == [error is RemoteInvalid] * 3
 
 
 # -- moves -----------------------------------------------------------------------------------------------------------
