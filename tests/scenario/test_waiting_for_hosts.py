@@ -116,13 +116,13 @@ def test_a_wait_ends_after_its_timeout_and_the_work_continues(tmp_path) -> None:
         server = boot(cloud.admin.at("2.37"), networks="none")
         path = f"/servers/{server['id']}"
         add_fault(cloud, "server-hold", server=server["id"])
-        assert "within 1 seconds. The attachment continues" in attach(cloud.admin, server, 500)
+        assert "within 1 seconds. The attachment continues" in attach(cloud.admin, server, 503)
         clear_faults(cloud)
         wait_until(lambda: cloud.admin.at("2.48").get(f"{path}/diagnostics")["nic_details"])
 
         add_fault(cloud, "server-hold", server=server["id"])
         body = {"os-migrateLive": {"host": None, "block_migration": "auto"}}
-        said = cloud.admin.at("2.33").refused(500, "POST", f"{path}/action", body)
+        said = cloud.admin.at("2.33").refused(503, "POST", f"{path}/action", body)
         assert "within 2 seconds. The migration continues" in said
         clear_faults(cloud)
         wait_until(lambda: cloud.admin.get("/os-migrations")["migrations"][0]["status"] == "completed")

@@ -190,3 +190,23 @@ def test_a_response_to_the_check_counts_also_if_the_recovery_is_cancelled_meanwh
     assert "responded to the last check" in command("ha", "confirm-off", ONE)[1]
     assert wait_for_recovery(here, ONE, "cancelled")["events"][-1]["user_id"]
     assert get_status_and_host(here, server) == ("ACTIVE", ONE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [(None, "Working hosts do not respond to the check either"), ("No route.", "for comparison. No route.")],
+)
+def test_no_host_is_fenced_while_the_check_fails_for_working_hosts_too(here, command, monkeypatch, error, reason):
+    def check(_fencing, host, _address):
+        if error and host != ONE:
+            raise FencingFailed(reason=error)
+
+    server = boot_on(here, ONE, metadata=REBUILD)
+    command("ha", "enable", ONE)
+    with monkeypatch.context() as patch:
+        patch.setattr(fencing.LabFencing, "check", check)
+        add_fault(here, "host-unreachable", host=ONE)
+        assert reason in wait_for_recovery(here, ONE, "held")["reason"]
+        assert get_status_and_host(here, server) == ("ACTIVE", ONE)
+    wait_until(lambda: get_status_and_host(here, server)[1] != ONE)
