@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from typing import Any, Final
 from unittest.mock import Mock, patch
 
@@ -122,7 +123,9 @@ FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
     ),
     "a pause ends after a later hard reboot": lambda: patch.object(action_start, "cancel_workflows", _override_nothing),
     "a delete does not cancel a power action": lambda: patch.object(action_start, "cancel_workflows", _override_some),
-    "an undo forgets an allocation": lambda: patch.object(cloud, "WORKFLOWS", _FORGETFUL),
+    "an undo forgets an allocation": lambda: patch.object(
+        cloud, "create_conductor", partial(cloud.create_conductor, workflows=_FORGETFUL)
+    ),
 }
 HOST_FAILURE_FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
     "an agent runs the commands that waited in the broker": lambda: patch.object(EvacuatedGuests, "check", _ignore),

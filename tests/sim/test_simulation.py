@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, inject_bug
 from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
 pytestmark = pytest.mark.integration
@@ -72,6 +73,12 @@ def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() 
     story = alone[: alone.index("1 seeds failed")].rpartition("\n")[0]
     assert re.search(r"journal [0-9a-f]{64}", story)
     assert story in after_others
+
+
+@pytest.mark.parametrize("name", [*FAULTS, *HOST_FAILURE_FAULTS])
+def test_each_known_fault_patches_a_name_that_exists(name):
+    with inject_bug(name):  # raises AttributeError after a refactoring that only the last tier would notice
+        pass
 
 
 @pytest.mark.full
