@@ -102,6 +102,7 @@ class Dispatcher:
                 "urgent": pool("agent-urgent", _URGENT_THREADS, service="agent"),
             }
         self._stopping = False
+        self._receiving, self._drained = set[object](), threading.Event()  # the handlers that threads of the bus are in
         self._on_deferred, self._deferred = put_off, deque[Callable[[], None]]()
 
     def build_handlers(self, commands: Iterable[Command] = COMMANDS) -> dict[str, Callable[[Context, Any], None]]:
@@ -113,7 +114,13 @@ class Dispatcher:
             if (token := request.ticket.user_token) is not None:  # the ticket is stored, and returned in the report
                 ticket = msgspec.structs.replace(request.ticket, user_token=None)
                 request, ctx = msgspec.structs.replace(request, ticket=ticket), ctx.with_token(token)
-            self._receive(_Job(command, request, ctx))
+            self._receiving.add(call := object())
+            try:
+                self._receive(_Job(command, request, ctx))
+            finally:
+                self._receiving.remove(call)
+                if self._stopping and not self._receiving:
+                    self._drained.set()
 
         return handle
 
@@ -130,6 +137,8 @@ class Dispatcher:
     def stop(self) -> None:
         """Wait for running commands to end, and drop the queued ones, which the conductor will resend."""
         self._stopping = True
+        if self._receiving:  # a `quick` driver's commands run there
+            self._drained.wait(_STOP_SECONDS)
         for pool in self._pools.values():
             pool.close(_STOP_SECONDS)
 

@@ -483,3 +483,17 @@ def test_a_power_command_that_takes_effect_after_a_hard_reboot_is_undone(desk, l
     wait_until(lambda: not desk.dispatch._overtaken_power._overtaken)
     desk.dispatch.stop()
     assert desk.driver.guest("sim-0001", "s1").power_state == expected
+
+
+@pytest.mark.integration
+def test_stopping_waits_for_a_command_that_runs_on_a_thread_of_the_bus(bus, directory):
+    def stop_meanwhile(*_arguments):
+        stopper.start()
+        stopper.join(0.2)
+        return {"waited_for": stopper.is_alive()}
+
+    desk = DispatchHarness(bus, directory, rows=(Command(guest_commands.guest_spawn, stop_meanwhile),))
+    stopper = threading.Thread(target=desk.dispatch.stop)
+    desk.send(guest_commands.guest_spawn, spawn("s1"))
+    stopper.join(5)
+    assert ([report.result for report in desk.reports], stopper.is_alive()) == ([{"waited_for": True}], False)
