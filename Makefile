@@ -19,7 +19,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-openstack test-takeover test-differential nova-domains test-full list-parts one-core-parts \
+.PHONY: help up venv client peers test-integration test-openstack test-takeover test-differential record-services nova-domains test-full list-parts one-core-parts \
 	$(ALL_PARTS) bench bench-scale bench-takeover screenshots find tables docs dist release lock clean
 
 # Say what each target does
@@ -64,7 +64,12 @@ test-takeover: $(VENV)/.dev
 # Record a real Nova and compare Kilonova with it; as root on Debian 12 (some with ARGS=flavors)
 test-differential: $(VENV)/.dev
 	KILONOVA_TEST_COMPUTE=nova $(CLOUD) run $(VENV)/bin/python -m tests.differential.record $(ARGS)
-	$(PYTEST) tests/differential -k "not postgresql and not mariadb"
+	$(PYTEST) tests/differential --ignore tests/differential/services -k "not postgresql and not mariadb"
+
+# Record the real Keystone, Glance, Neutron and Cinder, and compare the embedded ones; as root on Debian 12 (some with ARGS=cinder)
+record-services: $(VENV)/.dev
+	$(CLOUD) run $(VENV)/bin/python -m tests.differential.services.record $(ARGS)
+	$(PYTEST) tests/differential/services -k "not postgresql and not mariadb"
 
 # Record the domain XML that Nova generates, for tests/guests/test_nova_domains.py; as root on Debian 12
 nova-domains: $(VENV)/.dev

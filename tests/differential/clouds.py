@@ -54,8 +54,8 @@ def _build_endpoints(root, **others):
     return {"compute": f"{root}/v2.1", "legacy": f"{root}/v2", "root": root} | others
 
 
-def connect_to_nova():
-    """Return the real Nova. This works only on the controller of its cloud."""
+def connect_to_openstack():
+    """Return the real services. This works only on the controller of their cloud."""
     session = requests.Session()
     session.trust_env = False
     session.headers.clear()

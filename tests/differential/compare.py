@@ -29,27 +29,28 @@ def _get_ids(value):
     return [item["id"] for item in value] if is_resources else None
 
 
-def _compare_values(path, nova, kilonova):
+def compare_values(path, nova, kilonova):
+    """Yield the path and the two values of each difference between two JSON values."""
     if isinstance(nova, dict) and isinstance(kilonova, dict):
         for key in sorted({*nova, *kilonova}):
-            yield from _compare_values((*path, key), nova.get(key, MISSING), kilonova.get(key, MISSING))
+            yield from compare_values((*path, key), nova.get(key, MISSING), kilonova.get(key, MISSING))
     elif _get_ids(nova) != _get_ids(kilonova) and None not in (_get_ids(nova), _get_ids(kilonova)):
         yield ".".join((*path, "ids")), _get_ids(nova), _get_ids(kilonova)
     elif isinstance(nova, list) and isinstance(kilonova, list) and len(nova) == len(kilonova):
         for items in zip(nova, kilonova, strict=True):
-            yield from _compare_values((*path, "*"), *items)
+            yield from compare_values((*path, "*"), *items)
     elif nova != kilonova or type(nova) is not type(kilonova):
         yield ".".join(path), nova, kilonova
 
 
 def _compare_results(nova, kilonova):
     if "versioned" not in nova:
-        yield from _compare_values((), nova, kilonova)
+        yield from compare_values((), nova, kilonova)
         return
     for form in ("versioned", "unversioned"):
         for name, expected, actual in align(nova[form], kilonova[form]):
             if expected and actual:
-                yield from _compare_values((form, name), expected, actual)
+                yield from compare_values((form, name), expected, actual)
             else:
                 yield f"{form}.{name}", "sent" if expected else MISSING, "sent" if actual else MISSING
 

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from tests.differential import recording
-from tests.differential.clouds import connect_to_nova
+from tests.differential.clouds import connect_to_openstack
 from tests.differential.normalize import normalize
 from tests.differential.session import NotificationSession, Session
 from tests.differential.suites import SUITES, get_cases
@@ -25,7 +25,7 @@ def read_responses(suite):
 
 def record_suite(suite, cases):
     started = time.monotonic()
-    session = (NotificationSession if suite == "notifications" else Session)(connect_to_nova())
+    session = (NotificationSession if suite == "notifications" else Session)(connect_to_openstack())
     with (RESPONSES / f"{suite}.jsonl").open("a", encoding="utf-8") as file:
         for case in cases:
             try:

@@ -63,8 +63,9 @@ def main(words: Sequence[str] | None = None) -> int:
     regex = SHORT if arguments.short else arguments.regex
     exchanges.record()
     with tempfile.TemporaryDirectory() as place, cloud(Path(place)) as folder:
-        results = run(folder, regex, arguments.processes)
-    _keep_tracebacks(results)
+        left_out = exceptions(DOCUMENT.read_text(encoding="utf-8").partition(NOT_RUN)[2], "simulated")
+        results = run(folder, f"(?=.*(?:{regex})){NAMES}(?!{'|'.join(left_out)})", arguments.processes)
+    keep_tracebacks(results, "tempest.txt")
     return report(results, "simulated")
 
 
@@ -78,14 +79,15 @@ def report(results: Mapping[str, Result], run_name: str) -> int:
     return 1 if wrong or not results else 0
 
 
-def _keep_tracebacks(results: Mapping[str, Result]) -> None:
+def keep_tracebacks(results: Mapping[str, Result], file_name: str) -> None:
+    """Write each result with its traceback to a file in build/."""
     (ROOT / "build").mkdir(exist_ok=True)
     texts = (f"== {name}: {result.status}\n{result.why}\n" for name, result in sorted(results.items()))
-    (ROOT / "build/tempest.txt").write_text("".join(texts), encoding="utf-8")
+    (ROOT / "build" / file_name).write_text("".join(texts), encoding="utf-8")
 
 
-def run(folder: Path, regex: str, processes: int) -> dict[str, Result]:
-    """Run the tests whose names match; their results by name. folder: has tempest.conf."""
+def run(folder: Path, chosen: str, processes: int) -> dict[str, Result]:
+    """Run the tests whose names match `chosen`; their results by name. folder: has tempest.conf."""
     environment = guarded(TEMPEST_CONFIG_DIR=folder, OS_TEST_TIMEOUT="300")
     (package,) = PROGRAMS.parent.glob("lib/python3*/site-packages")
     stestr: list[str | Path] = [
@@ -99,10 +101,8 @@ def run(folder: Path, regex: str, processes: int) -> dict[str, Result]:
     def call(*command: str | Path, given: bytes | None = None) -> bytes:
         return subprocess.run(command, cwd=folder, env=environment, input=given, stdout=subprocess.PIPE).stdout
 
-    left_out = exceptions(DOCUMENT.read_text(encoding="utf-8").partition(NOT_RUN)[2], "simulated")
-    chosen = f"(?=.*(?:{regex})){NAMES}(?!{'|'.join(left_out)})"
     call(*stestr, "init")
-    names = {_name(line) for line in call(*stestr, "list", chosen).decode().splitlines() if re.match(NAMES, line)}
+    names = {_name(line) for line in call(*stestr, "list", chosen).decode().splitlines() if re.match(chosen, line)}
     stream = call(*stestr, "run", "--subunit", "--concurrency", str(processes), chosen)
     lines = call(PROGRAMS / "python", Path(__file__).with_name("read_results.py"), given=stream).splitlines()
     rows = [json.loads(line) for line in lines]
