@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 import hashlib
 from typing import Any
 
@@ -106,6 +105,8 @@ def _create(
         private, public_key, fingerprint = _generate_pair(kind, user_id)
     else:
         fingerprint = compute_fingerprint(kind, public_key)
+        if kind != "x509":
+            _check_ssh_key(public_key)
     row |= {"public_key": public_key, "fingerprint": fingerprint}
     try:
         with database.write() as connection:
@@ -143,26 +144,30 @@ def _format_digest(digest: str) -> str:
 
 
 def compute_fingerprint(kind: str, public_key: str) -> str:
-    """Return the fingerprint of a public key: MD5 for SSH, SHA-1 for X.509. Raises PublicKeyInvalid."""
+    """Return the fingerprint of a public key: MD5 for SSH, SHA-1 for X.509. Raises PublicKeyInvalid.
+
+    It does not look into an SSH key, so it also accepts the damaged ones that earlier releases have stored.
+    """
     return _compute_certificate_fingerprint(public_key) if kind == "x509" else _compute_ssh_fingerprint(public_key)
 
 
 def _compute_ssh_fingerprint(public_key: str) -> str:
-    from cryptography.hazmat.primitives.serialization import load_ssh_public_key
-
     if public_key[:1].isspace():
         raise PublicKeyInvalid(why="it begins with white space.")
-    words = public_key.split(None, 2)
     try:
-        data = base64.b64decode(words[1], validate=True)
-    except (IndexError, ValueError, binascii.Error):
+        data = base64.b64decode(public_key.split(None, 2)[1], validate=True)
+    except (IndexError, ValueError):
         raise PublicKeyInvalid(why="it is not of the form '<type> <base64> [comment]'.") from None
-    try:
-        if not words[0].startswith("sk-"):  # hardware-backed keys are not parsed by the library
-            load_ssh_public_key(public_key.encode())
-    except Exception:
-        raise PublicKeyInvalid(why="it is not an SSH public key.") from None
     return _format_digest(hashlib.md5(data, usedforsecurity=False).hexdigest())
+
+
+def _check_ssh_key(public_key: str) -> None:
+    from cryptography.hazmat.primitives.serialization import load_ssh_public_key
+
+    try:
+        load_ssh_public_key(public_key.encode())
+    except Exception:  # the kind of error depends on the key's type
+        raise PublicKeyInvalid(why="it is not an SSH public key.") from None
 
 
 def _compute_certificate_fingerprint(public_key: str) -> str:
@@ -171,7 +176,7 @@ def _compute_certificate_fingerprint(public_key: str) -> str:
 
     try:
         certificate = x509.load_pem_x509_certificate(public_key.encode())
-    except ValueError:
+    except (ValueError, x509.InvalidVersion):
         raise PublicKeyInvalid(why="it is not a certificate in PEM form.") from None
     return _format_digest(certificate.fingerprint(hashes.SHA1()).hex())  # SHA-1, as in Nova's API
 
