@@ -1,6 +1,6 @@
 """Assembly of an all-in-one cloud's lab: test features (fault injection, API call recording, snapshots).
 
-The lab exists only if the cloud listens on loopback.
+The lab exists only if the cloud listens on loopback, or was started with `--lab`.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ _OPERATIONS: Final[Operations] = {
 def create_lab(
     settings: AllInOneSettings, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: CloudControls
 ) -> LabContext | None:
-    """Create a cloud's test features (the lab) before it starts; return None if other machines can reach it."""
-    if not is_loopback(settings.host):
+    """Create a cloud's test features (the lab) before it starts; return None if the cloud has no lab."""
+    if not (settings.lab or is_loopback(settings.host)):
         return None
     return LabContext(
         FaultInjector(api, agent, directory, _OPERATIONS),

@@ -85,6 +85,7 @@ class AllInOneSettings:
 
     cloud_file: applied to a new or reset cloud and, with `apply_cloud_file`, at this start in any case.
     twin: the cloud is a twin of Nova's. Its options are then the first of `config_files`.
+    lab: offer the lab even if `host` is no loopback address.
     """
 
     host: str
@@ -105,6 +106,7 @@ class AllInOneSettings:
     cloud_file: CloudFile | None = None
     apply_cloud_file: bool = False
     twin: Twin | None = None
+    lab: bool = False
 
     @property
     def project(self) -> str:

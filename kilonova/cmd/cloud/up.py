@@ -101,6 +101,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         default=DEFAULT_PORT,
         help="port to listen on; 0 takes a free one (default %(default)s)",
     )
+    add("--lab", action="store_true", help="offer reset, snapshots and faults to administrators on any --host")
     certificate.configure(parser)
     state_dir.configure(parser)
     text = "kind of guests: qemu runs real virtual machines, without root; first start only (default simulated)"
@@ -304,7 +305,7 @@ def _serve(
 
 
 def _format_listen_options(arguments: argparse.Namespace) -> str:
-    """Return the given options for the address and for TLS, quoted for a shell."""
+    """Return the given options for the address, TLS and the lab, quoted for a shell."""
     values = {
         "host": None if arguments.host == DEFAULT_HOST else arguments.host,
         "port": None if arguments.port == DEFAULT_PORT else arguments.port,
@@ -312,7 +313,7 @@ def _format_listen_options(arguments: argparse.Namespace) -> str:
         "tls-key": arguments.tls_key and arguments.tls_key.absolute(),
     }
     options = "".join(f" --{name} {shlex.quote(str(value))}" for name, value in values.items() if value is not None)
-    return f"{options} --tls" if arguments.tls else options
+    return options + "".join(f" --{name}" for name in ("tls", "lab") if getattr(arguments, name))
 
 
 def _format_notices(records: list[logging.LogRecord], files: Sequence[Path]) -> list[str]:
@@ -442,6 +443,7 @@ def _build_settings(
         cloud_file=file,
         apply_cloud_file=arguments.cloud_file is not None,
         twin=twin,
+        lab=arguments.lab,
     )
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 class LabNotFound(NotFound):
     code = "no_laboratory"
-    message = "This cloud has no lab API. Only `kilonova up` has one, and only on a loopback address."
+    message = "This cloud has no lab API. Only `kilonova up` has one: on a loopback address, or with --lab."
 
 
 def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[str, Any] | None = None) -> Any:

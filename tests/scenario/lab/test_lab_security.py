@@ -133,3 +133,10 @@ def test_a_crash_during_a_restore_brings_back_no_revoked_token(tmp_path: Path) -
     StateFiles(tmp_path).prepare("earlier")  # what a restore has done when its process is killed
     with start_cloud(tmp_path) as second:
         assert replace(second.demo, token=first.demo.token).status("GET", "/servers") == 401
+
+
+@pytest.mark.parametrize(("lab", "statuses"), [(True, [401, 403, 204]), (False, [404, 404, 404])])
+def test_on_any_address_the_lab_needs_its_option_and_an_administrator(tmp_path, lab, statuses):
+    with start_cloud(tmp_path / "state", host="0.0.0.0", lab=lab) as cloud:
+        clients = (replace(cloud.demo, token=""), cloud.demo, cloud.admin)
+        assert [client.status("POST", "/reset", service=LAB) for client in clients] == statuses

@@ -95,6 +95,16 @@ def test_clients_use_a_published_port_and_the_next_container_keeps_their_servers
     assert listed == "second ACTIVE\nfirst ACTIVE\n"
 
 
+def test_the_option_offers_the_lab_to_the_administrator_behind_a_published_port(podman: Podman) -> None:
+    port = free_port()
+    options = ("--network=slirp4netns", f"--publish=127.0.0.1:{port}:{port}")
+    with running(podman, *options, IMAGE, "--port", port, "--lab") as container:
+        clouds = yaml.safe_load(podman("exec", container, "cat", "/var/lib/kilonova/clouds.yaml"))["clouds"]
+        token, _ = login(clouds["kilonova-admin"])
+        assert call(f"http://127.0.0.1:{port}/lab/faults", token=token)[1]["faults"] == []
+        podman("exec", container, "kilonova", "reset")
+
+
 def test_the_lab_exists_on_the_loopback_address_of_the_host(podman: Podman) -> None:
     port = free_port()
     with running(podman, "--network=host", IMAGE, "--host", "127.0.0.1", "--port", port) as container:
