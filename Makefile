@@ -138,11 +138,12 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group manila-cyborg -o requirements/manila-cyborg.lock
 	$(UV_COMPILE) --group nova -o requirements/nova.lock
 	$(UV_COMPILE) --group suites -o requirements/suites.lock
+	$(UV_COMPILE) --group heat -o requirements/heat.lock
 	$(UV_COMPILE) --group interop -o requirements/interop.lock
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(addprefix .venv-,client peers suites interop examples tools bench-nova openstack manila-cyborg nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(addprefix .venv-,client peers suites heat interop examples tools bench-nova openstack manila-cyborg nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

@@ -306,7 +306,7 @@ LOCKS = {
     "peers": "requirements/peers.lock", "suites": "requirements/suites.lock", "interop": "requirements/interop.lock",
     "examples": "requirements/examples.lock", "libvirt": "requirements/libvirt.lock",
     "volumes": "requirements/volumes.lock", "keys": "requirements/volumes.lock", "ports": "requirements/volumes.lock",
-    "test": "requirements/test.lock",
+    "test": "requirements/test.lock", "heat": "requirements/heat.lock",
     "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
     "manila-cyborg": "requirements/manila-cyborg.lock", "mysqlclient": "requirements/mysqlclient.lock",
     "bench": "requirements/bench.lock", "bench-nova": "requirements/bench-nova.lock",

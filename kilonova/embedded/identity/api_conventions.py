@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import datetime
 from functools import lru_cache, partial
 from typing import Any
 
 import sqlalchemy as sa
 
-from kilonova.core import ids
+from kilonova.core import clock, ids
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import Row, Rows
@@ -30,6 +31,7 @@ from kilonova.http.views import Getter
 from kilonova.sql.json_search import array_contains
 
 ANY_QUERY = Query(open=True)
+ID = Str(1, 64, pattern="^[a-zA-Z0-9-]+$")
 MAX_TAGS = 80
 """Maximum number of tags on a project."""
 NOTHING = condition("test", sa.false())
@@ -46,6 +48,22 @@ class ResourceNotFound(NotFound):
 
 class AttributeFixed(Invalid):
     code, message = "attribute_fixed", "The {name} of a resource cannot be changed."
+
+
+class BadExpiry(Invalid):
+    code, message = "bad_expiry", "expires_at must be a time in the future, YYYY-MM-DDTHH:MM:SS in UTC."
+
+
+def parse_expiry(text: str) -> datetime:
+    """Parse the `expires_at` of a trust or an application credential. Raises BadExpiry, also for a UTC offset."""
+    try:
+        moment = datetime.fromisoformat(text.removesuffix("Z"))
+    except ValueError:
+        raise BadExpiry from None
+    has_time = len(text.removesuffix("Z")) > len("YYYY-MM-DD") and text[8:11].strip("0123456789-") in ("T", " ")
+    if moment.tzinfo is not None or not has_time or "W" in text or moment <= clock.utcnow():
+        raise BadExpiry
+    return moment
 
 
 def check_unchanged(row: Row, changes: Row, *names: str) -> None:

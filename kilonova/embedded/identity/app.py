@@ -21,6 +21,7 @@ from kilonova.embedded.identity import (
     projects,
     roles,
     tokens,
+    trusts,
     users,
 )
 from kilonova.embedded.identity.api_conventions import render_list
@@ -60,7 +61,7 @@ NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v3/roles/{id}/implies", "admin implies manager implies member implies reader, always"),
     UnimplementedApi("/v3/domains/{id}/config", "there is one driver, the embedded database"),
     UnimplementedApi("/v3/projects/{id}/tags", "tags are set with the project"),
-    UnimplementedApi("/v3/OS-TRUST, /v3/OS-OAUTH1, /v3/OS-OAUTH2, /v3/OS-FEDERATION",
+    UnimplementedApi("/v3/OS-OAUTH1, /v3/OS-OAUTH2, /v3/OS-FEDERATION",
            "tokens come from passwords or credentials"),
     UnimplementedApi("/v3/OS-EP-FILTER, /v3/OS-SIMPLE-CERT, /v3/OS-REVOKE",
            "extensions that compute does not use"),
@@ -87,6 +88,7 @@ OPS: tuple[Op, ...] = (
     *catalogue.OPS,
     *credentials.OPS,
     *access_rules.OPS,
+    *trusts.OPS,
     *limits.OPS,
     *build_empty_list_ops(NOT_SERVED, lambda req, key: render_list(req, key, [])),
 )

@@ -42,6 +42,11 @@ def _to_reference(row: Row) -> dict[str, Any]:
     return {"id": row["id"], "name": row["name"]}
 
 
+def _render_trust(trust: Row) -> dict[str, Any]:
+    users = {name: {"id": trust[f"{name}_id"]} for name in ("trustor_user", "trustee_user")}
+    return {"id": trust["id"], "impersonation": trust["impersonation"], **users}
+
+
 def render_token(req: Request, token: Token) -> dict[str, Any]:
     """Return the `token` object of a response.
 
@@ -56,7 +61,7 @@ def render_token(req: Request, token: Token) -> dict[str, Any]:
     }
     if token.project is not None and token.project_domain is not None:
         document["project"] = {**_to_reference(token.project), "domain": _to_reference(token.project_domain)}
-        document["is_domain"] = False
+        document |= {"OS-TRUST:trust": _render_trust(token.trust)} if token.trust else {"is_domain": False}
     elif token.domain is not None:
         document["domain"] = _to_reference(token.domain)
     elif token.system:

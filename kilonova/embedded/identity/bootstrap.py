@@ -107,7 +107,7 @@ def bootstrap(
             _get_or_create(connection, ROLES, {"name": name, "domain_id": NO_DOMAIN}, {"id": ids.new_hex()})
         for name in PROJECT_NAMES:
             where = {"name": name, "domain_id": DOMAIN}
-            _get_or_create(connection, PROJECTS, where, {"id": ids.new_hex(), "parent_id": DOMAIN})
+            _get_or_create(connection, PROJECTS, where, {"id": ids.new_hex(), "parent_id": DOMAIN, "description": ""})
         for name in stale:
             user = _get_or_create(connection, USERS, {"name": name, "domain_id": DOMAIN}, {"id": ids.new_hex()})
             USERS.update(connection, user["id"], {"password_hash": hashes[passwords[name]]})

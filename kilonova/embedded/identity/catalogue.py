@@ -48,7 +48,8 @@ def build_catalogue(connection: Connection, token: Token) -> list[dict[str, Any]
     As in Keystone, a token without a project lacks the endpoints whose URL contains the project's id.
     """
     endpoints: dict[str, list[dict[str, Any]]] = {}
-    known = {"user": token.user["id"]} | ({"project": token.project["id"]} if token.project else {})
+    user_id = token.trust["trustor_user_id"] if token.trust else token.user["id"]
+    known = {"user": user_id} | ({"project": token.project["id"]} if token.project else {})
     values = {name: known[part] for name, part in _PLACEHOLDERS.items() if part in known}
     for row in paginate(ENDPOINTS.find(connection, {"enabled": True}), sort=(("id", "asc"),))[0]:
         if values.keys() >= set(_PLACEHOLDER.findall(row["url"])):

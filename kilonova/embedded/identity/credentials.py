@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
@@ -12,7 +11,7 @@ from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.access_rules import REQUESTED_RULES, store_rules
-from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, declare
+from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, declare, parse_expiry
 from kilonova.embedded.identity.model import Op, Request, Revocation, Token
 from kilonova.embedded.identity.policy import get_caller_token, get_user_target
 from kilonova.embedded.identity.tables import CREDENTIALS, ROLES, USERS
@@ -49,10 +48,6 @@ class NeedsProject(Invalid):
 
 class RoleNotHeld(Invalid):
     code, message = "role_not_held", "The roles must be some of those of the token; {role} is not."
-
-
-class BadExpiry(Invalid):
-    code, message = "bad_expiry", "expires_at must be a time in the future, YYYY-MM-DDTHH:MM:SS in UTC."
 
 
 class CredentialRestricted(Forbidden):
@@ -93,7 +88,7 @@ def _create(req: Request) -> dict[str, Any]:
         "secret_hash": req.api.verifier.hash(secret),
         "role_ids": _resolve_role_ids(token, body.get("roles")),
         "unrestricted": bool(body.get("unrestricted")),
-        "expires_at": _parse_expiry(body.get("expires_at")),
+        "expires_at": parse_expiry(body["expires_at"]) if body.get("expires_at") else None,
     }
     with req.api.database.write() as connection:
         _check_limit(connection, row["user_id"], req.api.settings.application_credentials)
@@ -132,18 +127,6 @@ def _resolve_role_ids(token: Token, requested: list[dict[str, str]] | None) -> l
             raise RoleNotHeld(role=reference.get("name") or reference.get("id"))
         role_ids.append(role["id"])
     return list(dict.fromkeys(role_ids))
-
-
-def _parse_expiry(text: str | None) -> datetime | None:
-    if text is None:
-        return None
-    try:
-        moment = clock.from_iso(text)
-    except ValueError:
-        raise BadExpiry from None
-    if moment <= clock.utcnow():
-        raise BadExpiry
-    return moment
 
 
 def _find(req: Request) -> Row:

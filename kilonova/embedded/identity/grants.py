@@ -43,10 +43,20 @@ def find_user_grants(connection: Connection, user_id: str, **where: Any) -> list
 
 def list_effective_roles(connection: Connection, user_id: str, kind: str, target_id: str) -> list[Row]:
     """Return a user's roles on a project, a domain or the system: own, of groups, inherited and implied."""
+    role_ids = _list_granted_role_ids(connection, user_id, kind, target_id)
+    return expand_implied(role_ids, ROLES.find(connection)) if role_ids else []
+
+
+def list_held_role_ids(connection: Connection, user_id: str, project_id: str) -> set[str]:
+    """Return the ids of a user's effective roles on a project, including the roles of its domain."""
+    role_ids = _list_granted_role_ids(connection, user_id, "project", project_id)
+    return {*role_ids, *(role["id"] for role in expand_implied(role_ids, ROLES.find(connection)))}
+
+
+def _list_granted_role_ids(connection: Connection, user_id: str, kind: str, target_id: str) -> list[str]:
     sources = {(kind, target_id)} | (_list_ancestors(connection, target_id) if kind == "project" else set())
     candidates = find_user_grants(connection, user_id, target_id=[key for _, key in sources])
-    role_ids = [grant["role_id"] for grant in candidates if (grant["target_kind"], grant["target_id"]) in sources]
-    return expand_implied(role_ids, ROLES.find(connection)) if role_ids else []
+    return [grant["role_id"] for grant in candidates if (grant["target_kind"], grant["target_id"]) in sources]
 
 
 def _list_ancestors(connection: Connection, project_id: str) -> set[tuple[str, str]]:

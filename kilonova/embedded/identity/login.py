@@ -12,7 +12,8 @@ from typing import Any
 from kilonova.core import clock
 from kilonova.core.errors import Forbidden, Invalid, Unauthenticated
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.identity import grants, tokens
+from kilonova.embedded.identity import delegation, grants, tokens
+from kilonova.embedded.identity.api_conventions import ResourceNotFound
 from kilonova.embedded.identity.login_throttle import Account, user_account
 from kilonova.embedded.identity.model import Identity, Scope, Token
 from kilonova.embedded.identity.options import get_options
@@ -105,7 +106,8 @@ def _authenticate_password(
     if not isinstance(reference, dict) or not isinstance(reference.get("password"), str):
         raise LoginIncomplete(what="user and password")
     user, account = _find_user(connection, reference)
-    hashed = user["password_hash"] if user and _may_log_in(connection, user) else None
+    # Even the right password of a disabled account is treated as wrong, so that nobody can guess it.
+    hashed = user["password_hash"] if user and delegation.is_user_enabled(connection, user) else None
     exempt = user is not None and get_options(user).get("ignore_lockout_failure_attempts")
     is_valid = identity.throttle.check(
         None if exempt else client, account, lambda: identity.verifier.matches(reference["password"], hashed)
@@ -113,15 +115,6 @@ def _authenticate_password(
     if user is None or not is_valid:
         raise BadCredentials
     return Subject(user, ("password",))
-
-
-def _may_log_in(connection: Connection, user: Row) -> bool:
-    """Return whether both the user and the user's domain are enabled.
-
-    If not, even the right password is treated as wrong. So nobody can guess the password of a disabled account.
-    """
-    domain = DOMAINS.get(connection, user["domain_id"])
-    return bool(user["enabled"] and domain and domain["enabled"])
 
 
 def _authenticate_token(
@@ -134,6 +127,8 @@ def _authenticate_token(
         raise BadCredentials
     if token.credential:
         raise TokenExchangeForbidden(kind="from an application credential", other="another token")
+    if token.trust:
+        raise TokenExchangeForbidden(kind="for a trust", other="another token")
     methods = tuple(dict.fromkeys(("token", *token.methods)))
     return Subject(token.user, methods, until=token.expires_at, from_system=token.scope.system)
 
@@ -220,7 +215,7 @@ def _parse_scope(connection: Connection, subject: Subject, requested: Any) -> Sc
     if requested == "unscoped":
         return Scope()
     if not isinstance(requested, dict) or len(requested) != 1:
-        raise LoginIncomplete(what="exactly one of project, domain, system")
+        raise LoginIncomplete(what="exactly one of project, domain, system, OS-TRUST:trust")
     if "unscoped" in requested:
         return Scope()
     if "system" in requested:
@@ -234,7 +229,20 @@ def _parse_scope(connection: Connection, subject: Subject, requested: Any) -> Sc
         return Scope(domain_id=domain["id"])
     if "project" in requested:
         return _parse_project_scope(connection, requested["project"])
-    raise LoginIncomplete(what="project, domain or system")
+    if "OS-TRUST:trust" in requested:
+        return _parse_trust_scope(connection, requested["OS-TRUST:trust"])
+    raise LoginIncomplete(what="project, domain, system or OS-TRUST:trust")
+
+
+def _parse_trust_scope(connection: Connection, reference: Any) -> Scope:
+    if not isinstance(reference, dict) or not isinstance(reference.get("id"), str) or not reference["id"]:
+        raise LoginIncomplete(what="the id of the trust")
+    trust = delegation.find_usable(connection, reference["id"])
+    if trust is None:
+        raise BadCredentials
+    if trust["project_id"] is None:
+        raise ResourceNotFound(name="project", id="the trust has none")
+    return Scope(project_id=trust["project_id"], trust_id=trust["id"])
 
 
 def _parse_project_scope(connection: Connection, reference: Any) -> Scope:

@@ -39,11 +39,15 @@ class IdentitySettings:
 
 @dataclass(frozen=True)
 class Scope:
-    """The scope of a token: a project, a domain, the system, or nothing (unscoped)."""
+    """The scope of a token: a project, a domain, the system, or nothing (unscoped).
+
+    trust_id: the trust through which the user has roles on the project.
+    """
 
     project_id: str | None = None
     domain_id: str | None = None
     system: bool = False
+    trust_id: str | None = None
 
 
 @dataclass(frozen=True)
@@ -65,12 +69,17 @@ class Token:
     credential: Row | None
     access_rules: tuple[Row, ...] | None = None
     """The only requests that the token may make, or None if its application credential sets no such limit."""
+    trust: Row | None = None
+    """The trust that the token is scoped to. With impersonation, `user` is its trustor."""
+    audit_chain_id: str | None = None
+    """The audit id of the first token, if this one was obtained with another."""
 
     @property
     def scope(self) -> Scope:
-        return Scope(
-            self.project["id"] if self.project else None, self.domain["id"] if self.domain else None, self.system
+        project_id, domain_id, trust_id = (
+            row["id"] if row else None for row in (self.project, self.domain, self.trust)
         )
+        return Scope(project_id, domain_id, self.system, trust_id)
 
     def has_role(self, name: str) -> bool:
         return any(role["name"] == name for role in self.roles)
@@ -89,8 +98,8 @@ class Revocation:
     project_id: str | None = None
 
     def covers(self, token: Token) -> bool:
-        """Return whether this revocation applies to the token."""
-        if self == Revocation():
+        """Return whether this revocation may apply to the token. That of a trust depends on several users."""
+        if self == Revocation() or (self.user_id is not None and token.trust is not None):
             return True
         project_id = token.project["id"] if token.project else None
         return (

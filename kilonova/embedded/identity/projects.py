@@ -16,6 +16,7 @@ from kilonova.embedded.identity.api_conventions import (
     not_found_factory,
     render_list,
 )
+from kilonova.embedded.identity.delegation import remove_trusts
 from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.options import OPTIONS, check_mutable, merge_options
 from kilonova.embedded.identity.policy import get_caller_token, get_user_target
@@ -93,7 +94,8 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def remove_project(connection: Connection, project_id: str) -> None:
-    """Delete a project with its role assignments, application credentials, limits and tokens."""
+    """Delete a project with its role assignments, application credentials, trusts, limits and tokens."""
+    remove_trusts(connection, {"project_id": project_id})
     grants.remove_target(connection, "project", project_id)
     CREDENTIALS.delete(connection, {"project_id": project_id})
     LIMITS.delete(connection, {"project_id": project_id})

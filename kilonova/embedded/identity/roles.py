@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
+from kilonova.core.errors import Conflict
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.api_conventions import (
     CONVENTIONS,
+    ID,
     build_crud_ops,
     build_search,
     check_unchanged,
@@ -20,10 +23,16 @@ from kilonova.embedded.identity.projects import check_domain
 from kilonova.embedded.identity.tables import NO_DOMAIN, ROLES
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, Search
-from kilonova.http.fields import Converted, Str
+from kilonova.http.fields import AnyOf, Arr, Converted, Str, wrap
 from kilonova.sql.connection import Connection
 
 _MANAGER_ASSIGNABLE_ROLES = ("manager", "member", "reader")
+ROLE_REFERENCES = Arr(AnyOf(wrap("id", ID), wrap("name", Str(1, 255, pattern=r"\S"))))
+"""The `roles` of a new trust or application credential: each has either an id or a name."""
+
+
+class RoleAmbiguous(Conflict):
+    code, message = "role_ambiguous", "Several roles have the name {name}; use the id."
 
 
 def _is_visible_to_manager(req: Request) -> bool:
@@ -41,6 +50,23 @@ def _search(req: Request, caller: Caller, resource: Resource) -> Search:
     if "domain_id" in req.query:
         return search
     return replace(search, conditions=search.conditions & match_columns({"domain_id": NO_DOMAIN}))
+
+
+def resolve_role_ids(c: Connection, references: Iterable[Row]) -> list[str]:
+    """Return the distinct ids of the roles in a `ROLE_REFERENCES` list; only names are looked up.
+
+    Raises ResourceNotFound for an unknown name, or RoleAmbiguous.
+    """
+    named: dict[str, list[str]] = {}
+    for role in ROLES.find(c):
+        named.setdefault(role["name"], []).append(role["id"])
+    role_ids = []
+    for reference in references:
+        found = [reference["id"]] if "id" in reference else named.get(reference["name"], [])
+        if len(found) != 1:
+            raise RoleAmbiguous(name=reference["name"]) if found else ROLE.missing(id=reference["name"])
+        role_ids += found
+    return list(dict.fromkeys(role_ids))
 
 
 def remove_role(c: Connection, role_id: str) -> None:

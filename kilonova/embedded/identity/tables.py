@@ -27,7 +27,7 @@ def _define_extensible_table(name: str, *columns: Any) -> Rows:
             metadata,
             _id(),
             sa.Column("name", sa.String(255), nullable=False),
-            sa.Column("description", sa.Text, nullable=False, default=""),
+            sa.Column("description", sa.Text),
             sa.Column("extra", Json, nullable=False, default=dict),
             *columns,
         )
@@ -190,7 +190,27 @@ CREDENTIALS = Rows(
     )
 )
 
+TRUSTS = Rows(
+    sa.Table(
+        "identity_trusts",
+        metadata,
+        _id(),
+        sa.Column("trustor_user_id", sa.String(64), nullable=False),
+        sa.Column("trustee_user_id", sa.String(64), nullable=False),
+        sa.Column("project_id", sa.String(64)),
+        sa.Column("impersonation", sa.Boolean, nullable=False),
+        sa.Column("role_ids", Json, nullable=False),
+        sa.Column("expires_at", Timestamp),
+        sa.Column("remaining_uses", sa.Integer),
+        sa.Column("redelegation_count", sa.Integer, nullable=False),
+        sa.Column("redelegated_trust_id", sa.String(64)),
+        sa.Column("extra", Json, nullable=False),
+    )
+)
+index_for_lists(TRUSTS.table, "trustor_user_id", "trustee_user_id", "project_id", "redelegated_trust_id")
+
 # The id is the token's SHA-256; exactly one of project, domain, is_system is set, or none (unscoped).
+# The user of a trust's token is the trustee. `audit_chain_id` is the `audit_id` of the first token of an exchange.
 TOKENS = Rows(
     sa.Table(
         "identity_tokens",
@@ -205,6 +225,8 @@ TOKENS = Rows(
         sa.Column("audit_id", sa.String(64), nullable=False),
         sa.Column("issued_at", Timestamp, nullable=False),
         sa.Column("expires_at", Timestamp, nullable=False, index=True),
+        sa.Column("trust_id", sa.String(64), index=True),
+        sa.Column("audit_chain_id", sa.String(64), index=True),
     )
 )
 

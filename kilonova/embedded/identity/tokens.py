@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -16,9 +17,9 @@ import sqlalchemy as sa
 from kilonova.core import clock, ids
 from kilonova.core.errors import NotFound, Unauthenticated
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.identity import grants
+from kilonova.embedded.identity import delegation, grants
 from kilonova.embedded.identity.model import Identity, Revocation, Scope, Token
-from kilonova.embedded.identity.tables import ACCESS_RULES, CREDENTIALS, DOMAINS, PROJECTS, TOKENS, USERS
+from kilonova.embedded.identity.tables import ACCESS_RULES, CREDENTIALS, DOMAINS, PROJECTS, TOKENS, TRUSTS, USERS
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -63,11 +64,12 @@ def issue(
     *,
     until: datetime | None = None,
     credential_id: str | None = None,
+    audit_chain_id: str | None = None,
 ) -> tuple[str, Token]:
     """Create a token and return its secret, which is never stored, and the Token.
 
     It expires after the configured lifetime, or at `until` if that is earlier. Raises BadCredentials if the user may
-    not use the scope.
+    not use the scope, or TrustUnusable.
     """
     secret = ids.secret_bytes(_SECRET_BYTES).hex()
     now = clock.utcnow()
@@ -79,6 +81,8 @@ def issue(
         "domain_id": scope.domain_id,
         "is_system": scope.system,
         "credential_id": credential_id,
+        "trust_id": scope.trust_id,
+        "audit_chain_id": audit_chain_id,
         "methods": list(methods),
         "audit_id": ids.secret_bytes(16).hex(),
         "issued_at": now,
@@ -86,6 +90,8 @@ def issue(
     }
     generation = identity.cache.generation
     with identity.database.write() as connection:
+        if scope.trust_id:
+            _use_trust(connection, scope.trust_id, row)
         token = _assemble(connection, row)
         if token is None:
             raise BadCredentials
@@ -94,6 +100,19 @@ def issue(
         TOKENS.insert(connection, row)
     identity.cache.put(token, generation)
     return secret, token
+
+
+def _use_trust(connection: Connection, trust_id: str, row: Row) -> None:
+    """Count a new token's row as one use of its trust, and let it expire with the trust at the latest."""
+    trust = delegation.find_usable(connection, trust_id, lock=True)
+    if trust is None:
+        raise BadCredentials
+    if trust["trustee_user_id"] != row["user_id"]:
+        raise delegation.TrustUnusable(reason="the user is not its trustee")
+    delegation.list_delegated_roles(connection, trust)
+    if trust["remaining_uses"] is not None:
+        TRUSTS.update(connection, trust_id, {"remaining_uses": trust["remaining_uses"] - 1})
+    row["expires_at"] = min(row["expires_at"], trust["expires_at"] or row["expires_at"])
 
 
 def find(identity: Identity, secret: str, *, allow_expired: bool = False) -> Token | None:
@@ -136,9 +155,12 @@ def revoke(identity: Identity, secret: str) -> None:
 def revoke_all(connection: Connection, **filters: Any) -> None:
     """Delete all tokens that match the given column values (`user_id`, `project_id` …).
 
+    A user's tokens include those of the trusts that the user has given.
     The caller must call `Identity.apply_revocation` after the commit.
     """
     TOKENS.delete(connection, filters)
+    if "user_id" in filters and (trusts := TRUSTS.find(connection, {"trustor_user_id": filters["user_id"]})):
+        TOKENS.delete(connection, {"trust_id": [trust["id"] for trust in trusts]})
 
 
 def has_any(connection: Connection, user_id: str) -> bool:
@@ -192,15 +214,15 @@ def _assemble(connection: Connection, row: Row) -> Token | None:
         domain = _keep_if_enabled(DOMAINS.get(connection, row["domain_id"]))
         if domain is None:
             return None
-    roles = _list_roles(connection, row)
+    roles = [] if row["trust_id"] else _list_roles(connection, row)
     if row["credential_id"]:
         credential = CREDENTIALS.get(connection, row["credential_id"])
         if credential is None:
             return None
         roles = [role for role in roles if role["id"] in set(credential["role_ids"])]
-    if not roles and (project or domain or row["is_system"]):
+    if not roles and (project or domain or row["is_system"]) and not row["trust_id"]:
         return None
-    return Token(
+    token = Token(
         id=row["id"],
         user=user,
         user_domain=user_domain,
@@ -215,7 +237,25 @@ def _assemble(connection: Connection, row: Row) -> Token | None:
         expires_at=row["expires_at"],
         credential=credential,
         access_rules=load_access_rules(connection, credential) if credential else None,
+        audit_chain_id=row["audit_chain_id"],
     )
+    return _apply_trust(connection, token, row["trust_id"]) if row["trust_id"] else token
+
+
+def _apply_trust(connection: Connection, token: Token, trust_id: str) -> Token | None:
+    """Return the trustee's token with the trust's roles and user, or None if the trust no longer allows it."""
+    trust = TRUSTS.get(connection, trust_id)
+    # With a fixed random seed, a restored snapshot can have another trust with the same id.
+    if trust is None or (trust["trustee_user_id"], trust["project_id"]) != (token.user["id"], token.scope.project_id):
+        return None
+    try:
+        token = replace(token, trust=trust, roles=tuple(delegation.list_delegated_roles(connection, trust)))
+    except delegation.TrustUnusable:
+        return None
+    if not trust["impersonation"]:
+        return token
+    (trustor,) = USERS.find(connection, {"id": trust["trustor_user_id"]})
+    return replace(token, user=trustor, user_domain=DOMAINS.find(connection, {"id": trustor["domain_id"]})[0])
 
 
 def load_access_rules(connection: Connection, credential: Row) -> tuple[Row, ...] | None:

@@ -16,6 +16,7 @@ from kilonova.embedded.identity.api_conventions import (
     common_attributes,
     declare,
 )
+from kilonova.embedded.identity.delegation import remove_trusts
 from kilonova.embedded.identity.login_throttle import user_account
 from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.options import USER_OPTIONS, get_options, merge_options
@@ -41,7 +42,9 @@ class PasswordLocked(Invalid):
 
 
 def remove_user(connection: Connection, user_id: str) -> None:
-    """Delete a user with their role assignments, memberships, application credentials and tokens."""
+    """Delete a user with their role assignments, memberships, application credentials, trusts and tokens."""
+    for party in ("trustor_user_id", "trustee_user_id"):
+        remove_trusts(connection, {party: user_id})
     for rows in (GRANTS, MEMBERSHIPS, CREDENTIALS, ACCESS_RULES):
         rows.delete(connection, {"user_id": user_id})
     revoke_all(connection, user_id=user_id)

@@ -31,8 +31,11 @@ _LIMIT = {
         {"service_id": "<service>", "resource_name": "<resource>", "resource_limit": 1, "project_id": "<project>"}
     ]
 }
+_USERS = {"trustor_user_id": "<user>", "trustee_user_id": "<somebody>"}
+_TRUST = {"trust": _USERS | {"impersonation": False, "project_id": "<project>", "roles": [{"name": "member"}]}}
 
 THINGS = {
+    "trust": ResourceRecipe("/v3/OS-TRUST/trusts", _TRUST, "trust.id"),
     "token": ResourceRecipe("/v3/auth/tokens", _LOGIN, "@x-subject-token", once=True),
     "domain": ResourceRecipe("/v3/domains", {"domain": {"name": "<new>", "enabled": False}}, "domain.id", by="admin"),
     "empty project": ResourceRecipe("/v3/projects", {"project": {"name": "<new>"}}, "project.id", by="admin"),
@@ -59,6 +62,8 @@ THINGS = {
     for number, (_, example, end) in enumerate(_GRANTS)
 }
 PATHS = {
+    "/v3/OS-TRUST/trusts/{id}": "/v3/OS-TRUST/trusts/<trust>",
+    "/v3/OS-TRUST/trusts/{id}/roles/{role_id}": "/v3/OS-TRUST/trusts/<trust>/roles/<member role>",
     "/v3/domains/{id}": "/v3/domains/<domain>",
     "GET /v3/domains/{id} (own)": "/v3/domains/default",
     "/v3/projects/{id}": "/v3/projects/<empty project>",
@@ -82,6 +87,7 @@ PATHS = {
     "/v3/limits/{id}": "/v3/limits/<limit>",
 }
 BODIES = {
+    "POST /v3/OS-TRUST/trusts": _TRUST,
     "POST /v3/auth/tokens": _LOGIN,
     "POST /v3/domains": {"domain": {"name": "<new>"}},
     "PATCH /v3/domains/{id}": {"domain": {"description": "new"}},
