@@ -1,6 +1,6 @@
 # A cloud with the names that some infrastructure code expects: kilonova up --cloud-file cloud.yaml
 defaults: false  # no m1.* flavors, placeholder images, or networks public and private
-
+region: GRA11
 zones: [az1, az2]
 hosts:
   - {name: compute, count: 4}  # compute-1 to compute-4, which take turns in the zones
@@ -32,6 +32,16 @@ networks:
     subnets:
       - cidr: 192.168.10.0/24
         dns_nameservers: [192.0.2.53]
+
+routers:
+  - {name: spare, gateway: ext-net}  # besides office-router, which `gateway` has made
+
+security_groups:
+  - name: SSH
+    rules:
+      - {protocol: tcp, port_range_min: 22, port_range_max: 22, remote_ip_prefix: 192.0.2.0/24}
+
+keypairs: [{name: deploy}]  # add public_key to log in to QEMU guests
 
 volume_types: [{name: ssd}]
 

@@ -20,6 +20,7 @@ DEFAULT_HOST = "127.0.0.1"
 DEFAULT_PORT = 8774
 DEFAULT_HOSTS = 4
 MAX_SEED = 2**53 - 1  # the largest number that every JSON parser reads exactly
+DEFAULT_REGION = "RegionOne"
 DEFAULT_PRIVATE_CIDR = "10.0.0.0/16"
 DEFAULT_PUBLIC_CIDR = "172.24.4.0/24"
 
@@ -112,6 +113,11 @@ class AllInOneSettings:
     def project(self) -> str:
         """The project in which the user demo works."""
         return self.cloud_file.project if self.cloud_file else "demo"
+
+    @property
+    def region(self) -> str:
+        """The region of the cloud's endpoints."""
+        return self.cloud_file.declared.region if self.cloud_file else DEFAULT_REGION
 
     @property
     def database_dir(self) -> Path:

@@ -6,7 +6,7 @@ This module finds the mistakes that concern the file alone. The services check t
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import cycle
@@ -15,12 +15,14 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
+from kilonova.conf.all_in_one import DEFAULT_REGION
 from kilonova.core import text_files, yaml_structs
 from kilonova.core.errors import Invalid
 from kilonova.core.text_files import FileInvalid
 from kilonova.core.yaml_structs import Located
 
 MAX_HOSTS: Final = 10_000
+MAX_IMAGE_SIZE: Final = 2**20  # MiB
 
 
 def _text(pattern: str, words: str) -> Meta:
@@ -32,6 +34,8 @@ Uuid = Annotated[str, _text(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "a UUI
 HostName = Annotated[str, _text(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,198}[A-Za-z0-9])?", "a host name such as compute-1")]
 Positive = Annotated[int, Meta(ge=1)]
 Limit = Annotated[int, Meta(ge=-1)]
+_MIB: Final = Meta(extra={"unit": "MiB"})
+_GIB: Final = Meta(extra={"unit": "GiB"})
 
 
 class Host(Located, kw_only=True, frozen=True):
@@ -41,8 +45,8 @@ class Host(Located, kw_only=True, frozen=True):
     count: Annotated[int, Meta(ge=1, le=MAX_HOSTS)] | None = None
     zone: Name | None = None
     vcpus: Annotated[int, Meta(ge=1, le=65536)] | None = None
-    ram: Positive | None = None
-    disk: Positive | None = None
+    ram: Annotated[Positive, _MIB] | None = None
+    disk: Annotated[Positive, _GIB] | None = None
 
     def list_names(self) -> list[str]:
         """Return the names of the hosts."""
@@ -50,15 +54,15 @@ class Host(Located, kw_only=True, frozen=True):
 
 
 class Flavor(Located, kw_only=True, frozen=True):
-    """A public flavor. ram and swap are in MiB, disk and ephemeral in GiB."""
+    """A public flavor."""
 
     name: Name
     id: Name | None = None
     vcpus: Positive
-    ram: Positive
-    disk: int
-    ephemeral: int = 0
-    swap: int = 0
+    ram: Annotated[Positive, _MIB]
+    disk: Annotated[int, _GIB]
+    ephemeral: Annotated[int, _GIB] = 0
+    swap: Annotated[int, _MIB] = 0
     description: str | None = None
     extra_specs: dict[str, str] = {}
 
@@ -69,43 +73,125 @@ class Image(Located, kw_only=True, frozen=True):
     name: Name
     id: Uuid | None = None
     disk_format: Literal["qcow2", "raw"] = "qcow2"
-    visibility: Literal["public", "community"] = "public"
-    min_disk: int = 0
-    min_ram: int = 0
+    virtual_size: Annotated[int, Meta(ge=1, le=MAX_IMAGE_SIZE), _MIB] | None = None
+    project: Name | None = None
+    visibility: Literal["public", "community", "shared", "private"] = "public"
+    protected: bool | None = None
+    min_disk: Annotated[int, _GIB] = 0
+    min_ram: Annotated[int, _MIB] = 0
     tags: tuple[Name, ...] = ()
     properties: dict[str, str] = {}
 
 
-class Subnet(Located, kw_only=True, frozen=True):
+class Route(Located, kw_only=True, frozen=True):
+    """A static route."""
+
+    destination: str
+    nexthop: str
+
+
+class AllocationPool(Located, kw_only=True, frozen=True):
+    """A range of the addresses that ports get."""
+
+    start: str
+    end: str
+
+
+Ipv6Mode = Literal["slaac", "dhcpv6-stateful", "dhcpv6-stateless"]
+
+
+class NetworkResource(Located, kw_only=True, frozen=True):
+    """The keys that all resources of the network service have. Here and in subclasses, None keeps a value."""
+
+    id: Uuid | None = None
+    description: str | None = None
+    tags: tuple[Name, ...] | None = None
+
+
+class Subnet(NetworkResource, kw_only=True, frozen=True):
     """A subnet. By default, it has DHCP unless its network is external."""
 
     cidr: Annotated[str, _text(r"[0-9a-fA-F.:]+/[0-9]+", "an address range such as 10.1.0.0/24")]
     name: Name | None = None
-    id: Uuid | None = None
     gateway_ip: str | None = None
+    no_gateway: bool = False
     dns_nameservers: tuple[str, ...] = ()
     enable_dhcp: bool | None = None
+    allocation_pools: tuple[AllocationPool, ...] | None = None
+    host_routes: tuple[Route, ...] | None = None
+    ipv6_address_mode: Ipv6Mode | None = None
+    ipv6_ra_mode: Ipv6Mode | None = None
+    service_types: tuple[str, ...] | None = None
+    dns_publish_fixed_ip: bool | None = None
 
 
-class Network(Located, kw_only=True, frozen=True):
+class Network(NetworkResource, kw_only=True, frozen=True):
     """A network. gateway: the external network, by name or id, to which a router connects its subnets."""
 
     name: Name
-    id: Uuid | None = None
     project: Name | None = None
     external: bool = False
+    is_default: bool | None = None
     shared: bool = False
-    mtu: Positive | None = None
+    mtu: Annotated[Positive, Meta(extra={"unit": "bytes"})] | None = None
+    port_security_enabled: bool | None = None
+    admin_state_up: bool | None = None
+    vlan_transparent: bool | None = None
+    dns_domain: str | None = None
     gateway: Name | None = None
     subnets: tuple[Subnet, ...] = ()
+
+
+class Router(NetworkResource, kw_only=True, frozen=True):
+    """A router. gateway, subnets: its external network and the subnets that it connects, by name or id."""
+
+    name: Name
+    project: Name | None = None
+    admin_state_up: bool | None = None
+    gateway: Name | None = None
+    enable_snat: bool | None = None
+    subnets: tuple[Name, ...] = ()
+    routes: tuple[Route, ...] | None = None
+
+
+class Rule(Located, kw_only=True, frozen=True):
+    """A rule of a security group. ethertype: by default that of the prefix, or IPv4. remote_group: a name or id."""
+
+    direction: Literal["ingress", "egress"] = "ingress"
+    ethertype: Literal["IPv4", "IPv6"] | None = None
+    protocol: str | None = None
+    port_range_min: Annotated[int, Meta(le=65535)] | None = None
+    port_range_max: Annotated[int, Meta(le=65535)] | None = None
+    remote_ip_prefix: str | None = None
+    remote_group: Name | None = None
+    description: str | None = None
+
+
+class SecurityGroup(NetworkResource, kw_only=True, frozen=True):
+    """A security group. default_rules: it also has the rules with which the network service creates it."""
+
+    name: Name
+    project: Name | None = None
+    shared: bool = False
+    stateful: bool | None = None
+    default_rules: bool = True
+    rules: tuple[Rule, ...] = ()
+
+
+class KeyPair(Located, kw_only=True, frozen=True):
+    """A key pair of the user demo. Without public_key, nobody has its private key."""
+
+    name: Name
+    type: Literal["ssh", "x509"] = "ssh"
+    public_key: str | None = None
 
 
 class Quotas(Located, kw_only=True, frozen=True):
     """Limits by service, with the names of each service's API; -1 is unlimited."""
 
-    compute: dict[str, Limit] = {}
+    compute: Annotated[dict[str, Limit], Meta(extra={"units": {"ram": "MiB"}})] = {}
     network: dict[str, Limit] = {}
-    volume: dict[str, Limit] = {}
+    volume: Annotated[dict[str, Limit], Meta(extra={"units": {"gigabytes": "GiB"}})] = {}
     load_balancer: dict[str, Limit] = {}
 
 
@@ -128,11 +214,15 @@ class Declarations(Located, kw_only=True, frozen=True):
     """A whole cloud file. defaults: a new cloud also gets the usual flavors, images and networks."""
 
     defaults: bool = True
+    region: Name = DEFAULT_REGION
     zones: tuple[Name, ...] = ()
     hosts: tuple[Host, ...] = ()
     flavors: tuple[Flavor, ...] = ()
     images: tuple[Image, ...] = ()
     networks: tuple[Network, ...] = ()
+    routers: tuple[Router, ...] = ()
+    security_groups: tuple[SecurityGroup, ...] = ()
+    keypairs: tuple[KeyPair, ...] = ()
     volume_types: tuple[VolumeType, ...] = ()
     projects: tuple[Project, ...] = ()
 
@@ -163,6 +253,12 @@ class CloudFile:
         """The project in which the user demo works: the first one of the file."""
         return self.declared.projects[0].name if self.declared.projects else "demo"
 
+    def get_project_id(self, entry: Located, name: str, ids: Mapping[str, str]) -> str:
+        """Return the id of an entry's project. ids: by lower-case name. Raises CloudFileInvalid."""
+        if name.lower() not in ids:
+            raise self.fail(entry, f"the project {name} is not declared", "project")
+        return ids[name.lower()]
+
     @property
     def keeps_default_networks(self) -> bool:
         """Whether a new cloud gets the networks public and private, which belong together."""
@@ -184,7 +280,8 @@ class CloudFile:
             options["simulated.named_hosts"] = [
                 f"{name}:{host.vcpus or ''}:{host.ram or ''}:{host.disk or ''}" for name, host in self.hosts.items()
             ]
-        external = [network.name for network in self.declared.networks if network.external]
+        networks = sorted(self.declared.networks, key=lambda network: not network.is_default)
+        external = [network.name for network in networks if network.external]
         if external and not self.keeps_default_networks:
             options["neutron.default_floating_pool"] = external[0]
         return options
@@ -195,10 +292,11 @@ class CloudFile:
         Raises CloudFileInvalid if a zone would have no host.
         """
         zones = {name: host.zone for name, host in self.hosts.items() if host.zone}
-        turns = cycle(sorted(self.declared.zones, key=lambda zone: zone in zones.values()))
+        turns = cycle(sorted(self.declared.zones, key=set(zones.values()).__contains__))
         zones |= dict(zip([host for host in hosts if host not in zones], turns, strict=False))
+        used = set(zones.values())
         for zone in self.declared.zones:
-            if zone not in zones.values():
+            if zone not in used:
                 raise self.fail(self.declared, f"the zone {zone} has no host, because there are too few", "zones")
         return zones
 
@@ -233,24 +331,43 @@ Mistakes = Iterator[tuple[Located, str, str]]
 def _find_mistakes(cloud: Declarations) -> Mistakes:
     if sum(host.count or 1 for host in cloud.hosts) > MAX_HOSTS:
         yield cloud, "hosts", f"there may be at most {MAX_HOSTS} hosts"
-    if len(set(cloud.zones)) < len(cloud.zones):
+    if len(zones := set(cloud.zones)) < len(cloud.zones):
         yield cloud, "zones", "a zone is named twice"
+    yield from _find_duplicates(cloud)
+    for host in cloud.hosts:
+        if zones and host.zone and host.zone not in zones:
+            yield host, "zone", f"the zone {host.zone} is not among the zones {', '.join(cloud.zones)}"
+    for network in cloud.networks:
+        yield from _check_network(network)
+    for image in cloud.images:
+        if image.virtual_size and image.disk_format != "qcow2":
+            yield image, "virtual_size", "virtual_size is for the format qcow2"
+    for pair in cloud.keypairs:
+        if pair.type == "x509" and not pair.public_key:
+            yield pair, "type", "a key pair of the type x509 needs its certificate as public_key"
+    for router in cloud.routers:
+        if router.enable_snat is not None and not router.gateway:
+            yield router, "enable_snat", "enable_snat is for a router with a gateway"
+
+
+def _find_duplicates(cloud: Declarations) -> Mistakes:
     yield from _find_repeated("host", ((name, host) for host in cloud.hosts for name in host.list_names()))
     named = {"flavor": cloud.flavors, "project": cloud.projects, "volume type": cloud.volume_types}
-    for kind, entries in named.items():
+    for kind, entries in (named | {"key pair": cloud.keypairs}).items():
         yield from _find_repeated(kind, ((entry.name, entry) for entry in entries))  # type: ignore[attr-defined]
     subnets = [subnet for network in cloud.networks for subnet in network.subnets]
     with_ids: dict[str, Any] = {"flavor": cloud.flavors, "image": cloud.images, "network": cloud.networks}
-    for kind, entries in (with_ids | {"subnet": subnets}).items():
+    owned: dict[str, Any] = {"router": cloud.routers, "security group": cloud.security_groups}
+    for kind, entries in (with_ids | owned | {"subnet": subnets}).items():
         yield from _find_repeated(f"{kind} id", ((entry.id, entry) for entry in entries if entry.id), "id")
     for kind, entries in with_ids.items():
         unidentified = {entry.name for entry in entries if not entry.id}  # only ids can tell equal names apart
         yield from _find_repeated(kind, ((entry.name, entry) for entry in entries if entry.name in unidentified))
-    for host in cloud.hosts:
-        if cloud.zones and host.zone not in (None, *cloud.zones):
-            yield host, "zone", f"the zone {host.zone} is not among the zones {', '.join(cloud.zones)}"
-    for network in cloud.networks:
-        yield from _check_network(network)
+    first = cloud.projects[0].name if cloud.projects else "demo"
+    for kind, entries in owned.items():
+        labelled = [(f"{entry.name} of {entry.project or first}", entry) for entry in entries]
+        unidentified = {label for label, entry in labelled if not entry.id}
+        yield from _find_repeated(kind, (pair for pair in labelled if pair[0] in unidentified))
 
 
 def _find_repeated(kind: str, entries: Iterable[tuple[str, Located]], key: str = "name") -> Mistakes:
@@ -265,6 +382,8 @@ def _check_network(network: Network) -> Mistakes:
         yield network, "gateway", "only a network that has subnets and is not external can have a gateway"
     ranges = []
     for subnet in network.subnets:
+        if subnet.no_gateway and subnet.gateway_ip:
+            yield subnet, "no_gateway", "a subnet cannot have both gateway_ip and no_gateway"
         try:
             ranges.append((str(ipaddress.ip_network(subnet.cidr)), subnet))
         except ValueError:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
-from kilonova.conf.all_in_one import Secrets
-
-REGION: Final = "RegionOne"
+from kilonova.conf.all_in_one import DEFAULT_REGION, Secrets
 
 
 def build_client_entries(
-    base_url: str, secrets: Secrets, authority: Path | None, project: str = "demo"
+    base_url: str, secrets: Secrets, authority: Path | None, project: str = "demo", region: str = DEFAULT_REGION
 ) -> dict[str, dict[str, Any]]:
     """Return the `clouds.yaml` entries for demo, alt_demo, admin and system_admin.
 
@@ -22,7 +20,7 @@ def build_client_entries(
     def entry(username: str, password: str, **scope: str) -> dict[str, Any]:
         auth = {"auth_url": auth_url, "username": username, "password": password, "user_domain_id": "default"}
         scope = scope or {"project_name": username, "project_domain_id": "default"}
-        return {"auth": auth | scope, "region_name": REGION, "identity_api_version": "3", **trusted}
+        return {"auth": auth | scope, "region_name": region, "identity_api_version": "3", **trusted}
 
     return {
         "demo": entry("demo", secrets.demo_password, project_name=project, project_domain_id="default"),

@@ -1,6 +1,8 @@
 """Converts a YAML document to typed structs, with errors that give the line of the mistake.
 
 The field's type decides how a scalar is read, so `22.04`, `010` and `no` stay as written where text is expected.
+A type's `Meta(extra=...)` can have a `pattern` with the `words` that explain it, a number's `unit`, or the `units` of a
+mapping's numbers by a word of their keys.
 """
 
 from __future__ import annotations
@@ -69,7 +71,7 @@ class _Reader:
     def _fail(self, node: yaml.Node, cause: str) -> FileInvalid:
         return FileInvalid(self._name, node.start_mark.line + 1, cause)
 
-    def read(self, node: yaml.Node, kind: Any, key: str, lines: dict[str, int]) -> Any:
+    def read(self, node: yaml.Node, kind: Any, key: str, lines: dict[str, int], unit: str | None = None) -> Any:
         self._count += 1
         if self._count > _MAX_VALUES:
             raise self._fail(node, f"the file has more than {_MAX_VALUES} values")
@@ -78,27 +80,33 @@ class _Reader:
         lines[key] = node.start_mark.line + 1
         if isinstance(kind, inspect.UnionType):
             kind = kind.types[0]  # the other one is None
+        extra: dict[str, Any] = {"unit": unit}
+        if isinstance(kind, inspect.Metadata):
+            kind, extra = kind.type, extra | (kind.extra or {})
         if isinstance(kind, inspect.StructType):
             return self._read_struct(node, kind, key)
         if isinstance(kind, inspect.DictType):
-            return self._read_dict(node, kind, key, lines)
+            return self._read_dict(node, kind, key, lines, extra.get("units", {}))
         if isinstance(kind, inspect.VarTupleType):
             if not isinstance(node, yaml.SequenceNode):
                 raise self._fail(node, f"{key} must be a list")
             return tuple(self.read(item, kind.item_type, f"an item of {key}", {}) for item in node.value)
         if not isinstance(node, yaml.ScalarNode) or _is_empty(node):
             raise self._fail(node, f"{key} must be a single value")
-        return self._read_scalar(node, kind, key)
+        return self._read_scalar(node, kind, key, extra)
 
-    def _read_dict(self, node: yaml.Node, kind: inspect.DictType, key: str, lines: dict[str, int]) -> dict[str, Any]:
+    def _read_dict(
+        self, node: yaml.Node, kind: inspect.DictType, key: str, lines: dict[str, int], units: dict[str, str]
+    ) -> dict[str, Any]:
         values = {}
         for name, (_, value) in self._get_pairs(node, key).items():
             lines[f"{key}.{name}"] = value.start_mark.line + 1
             what = f"an entry of {key}" if self._has_secrets else f"{key}.{name}"
-            values[name] = self.read(value, kind.value_type, what, lines)
+            unit = next((units[word] for word in name.split("_") if word in units), None)
+            values[name] = self.read(value, kind.value_type, what, lines, unit)
         return values
 
-    def _read_scalar(self, node: yaml.ScalarNode, kind: Any, key: str) -> Any:
+    def _read_scalar(self, node: yaml.ScalarNode, kind: Any, key: str, extra: dict[str, Any]) -> Any:
         text: str = node.value
         if odd := find_odd_space(text[:1] + text[-1:]):
             raise self._fail(node, f"{key} is not valid: {odd}")
@@ -111,12 +119,13 @@ class _Reader:
         if isinstance(kind, inspect.IntType):
             low, high = kind.ge or 0, kind.le or 2**31 - 1
             if not re.fullmatch(r"-?[0-9]{1,10}", text) or not low <= int(text) <= high:
-                raise self._fail(node, f"{key} must be a whole number from {low} to {high}")
+                unit = f", in {extra['unit']} and without the unit" if extra["unit"] else ""
+                raise self._fail(node, f"{key} must be a whole number from {low} to {high}{unit}")
             return int(text)
         if isinstance(kind, inspect.LiteralType) and text not in kind.values:
             raise self._fail(node, f"{key} must be one of {', '.join(map(str, kind.values))}")
-        if isinstance(kind, inspect.Metadata) and not re.fullmatch(kind.extra["pattern"], text):  # type: ignore[index]
-            raise self._fail(node, f"{key} must be {kind.extra['words']}")  # type: ignore[index]
+        if "pattern" in extra and not re.fullmatch(extra["pattern"], text):
+            raise self._fail(node, f"{key} must be {extra['words']}")
         return text
 
     def _read_struct(self, node: yaml.Node, kind: inspect.StructType, what: str) -> Any:

@@ -60,7 +60,9 @@ def _to_view(cloud: LabCloud) -> dict[str, Any]:
         "hosts": settings.hosts,
         "seed": settings.seed,
         "created_at": clock.iso_z(cloud.created_at),
-        "credentials": build_client_entries(settings.base_url, settings.secrets, authority, settings.project),
+        "credentials": build_client_entries(
+            settings.base_url, settings.secrets, authority, settings.project, settings.region
+        ),
     }
 
 

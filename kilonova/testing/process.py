@@ -48,8 +48,8 @@ def main_cloud(state_dir: Path) -> Lab:
     """Return a `Lab` client for the `kilonova up` process that is running in a state directory."""
     url = json.loads((state_dir / "process.json").read_bytes())["url"]
     secrets = Secrets(**json.loads((state_dir / "secrets.json").read_bytes()))
-    project = read_entry(state_dir, DEMO)["auth"]["project_name"]
-    return Lab(url, build_client_entries(url, secrets, None, project))
+    demo = read_entry(state_dir, DEMO)
+    return Lab(url, build_client_entries(url, secrets, None, demo["auth"]["project_name"], demo["region_name"]))
 
 
 def _end_with_parent() -> None:

@@ -18,12 +18,13 @@ from kilonova.clients.compute import HttpCompute
 from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.images import HttpImages
 from kilonova.clients.rest import RestClient, Transport
-from kilonova.conf.all_in_one import Secrets
+from kilonova.conf.all_in_one import DEFAULT_REGION, Secrets
 from kilonova.conf.groups.embedded import SERVICES
 from kilonova.core.metrics import OFF, Meters
 from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.identity.bootstrap import bootstrap as bootstrap_identity
+from kilonova.embedded.identity.default_region import move_default_endpoints
 from kilonova.embedded.identity.in_process_auth import DirectAuth, DirectTokens
 from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.model import IdentitySettings
@@ -80,6 +81,7 @@ class EmbeddedSettings:
     declared_images: frozenset[str] = frozenset()
     """The names of a cloud file's images, which take the place of starter images."""
     starter_networks: bool = True
+    region: str = DEFAULT_REGION
     cheap_hashes: bool = False
     has_dataplane: bool = False
     """Whether a data plane implements the networks for QEMU guests (see `NetworkContext`)."""
@@ -121,6 +123,7 @@ class _EmbeddedIdentity:
             LoginThrottle(conf.embedded.lockout_failure_attempts, conf.embedded.lockout_duration),
         )
         self._context = replace(context, verifier=Verifier(cheap=settings.cheap_hashes))
+        move_default_endpoints(database, settings.region)
         bootstrap_identity(
             self._context,
             admin_password=secrets.admin_password,
@@ -129,6 +132,7 @@ class _EmbeddedIdentity:
             service_password=secrets.service_password,
             base_url=settings.base_url,
             reset_admin=settings.reset_admin,
+            region=settings.region,
             urls=settings.urls,
             limits={"image": IMAGE_LIMITS},
         )

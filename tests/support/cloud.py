@@ -144,7 +144,7 @@ def start_cloud(
         if listen:
             if is_stepping():
                 stack.enter_context(fake_port.serve(create_remote_transport(cloud, "127.0.0.1"), chosen.port))
-            write_client_files(directory, cloud.base_url, SECRETS)
+            write_client_files(directory, cloud.base_url, SECRETS, None, chosen.project, chosen.region)
             held.write("secrets.json", asdict(SECRETS))
             held.write("process.json", {"pid": os.getpid(), "url": cloud.base_url})
             transport = Redirected(SocketTransport(), cloud.base_url)

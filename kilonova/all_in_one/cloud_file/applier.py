@@ -44,9 +44,10 @@ class Applier:
 
     def check(self) -> None:
         """Raise CloudFileInvalid if the file contradicts what the cloud has. Changes nothing, and needs no start."""
-        ids = projects.list_ids(self._api)
+        planned = {one.name.lower(): f"new-{index}" for index, one in enumerate(self._file.declared.projects)}
+        ids = planned | projects.list_ids(self._api)
         compute.check_hosts(self._api, self._file, self._hosts)
-        storage.match_images(self._api, self._file, ids["admin"])
+        storage.match_images(self._api, self._file, ids)
         networks.check(self._embedded.network, self._file, ids)
 
     def apply(self) -> None:
@@ -57,7 +58,8 @@ class Applier:
             self._embedded.remove_quotas()  # of the new projects too
         compute.apply_hosts(api, file, self._hosts)
         compute.apply_flavors(api, file)
-        storage.apply_images(api, file, ids["admin"])
+        compute.apply_keypairs(api, file)
+        storage.apply_images(api, file, ids)
         storage.apply_volume_types(api, file)
         networks.apply(self._embedded.network, file, ids)
         projects.apply_quotas(api, file, ids)

@@ -1,9 +1,12 @@
-"""The flavors, hosts and availability zones of a cloud file."""
+"""The flavors, key pairs, hosts and availability zones of a cloud file."""
 
 from __future__ import annotations
 
+import base64
+import hashlib
 from typing import Any
 
+from kilonova.all_in_one.cloud_file.projects import list_ids
 from kilonova.all_in_one.cloud_file.requests import COMPUTE, Api, blame
 from kilonova.conf.cloud_file import CloudFile, Flavor
 from kilonova.core.escaping import to_url_segment
@@ -39,6 +42,29 @@ def _to_request(flavor: Flavor) -> dict[str, Any]:
 
 def _matches(shown: dict[str, Any], wanted: dict[str, Any]) -> bool:
     return all(shown[name] == value for name, value in wanted.items())
+
+
+def apply_keypairs(api: Api, file: CloudFile) -> None:
+    """Create the key pairs of the user demo. One that has the same name, but another public key, is replaced."""
+    if not file.declared.keypairs:
+        return
+    path, user = f"{COMPUTE}/os-keypairs", list_ids(api, "users")["demo"]
+    existing = {one["keypair"]["name"]: one["keypair"] for one in api.call("GET", f"{path}?user_id={user}")["keypairs"]}
+    for pair in file.declared.keypairs:
+        shown = existing.get(pair.name)
+        if shown and shown["type"] == pair.type and pair.public_key in (None, shown["public_key"]):
+            continue
+        wanted = {"name": pair.name, "type": pair.type, "public_key": pair.public_key or _build_placeholder(pair.name)}
+        with blame(file, pair):
+            if shown:
+                api.call("DELETE", f"{path}/{to_url_segment(pair.name)}?user_id={user}")
+            api.call("POST", path, {"keypair": wanted | {"user_id": user}})
+
+
+def _build_placeholder(name: str) -> str:
+    """Return a public key that is the same after each reset. It is a hash, so no private key is known for it."""
+    key = b"\0\0\0\x0bssh-ed25519\0\0\0\x20" + hashlib.sha256(name.encode()).digest()
+    return f"ssh-ed25519 {base64.b64encode(key).decode()} placeholder"
 
 
 def _list_services(api: Api) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from kilonova.core.errors import Invalid, KilonovaError, Unavailable
 from kilonova.core.yaml_structs import Located
 from kilonova.http.transport import WsgiTransport
 
-_MICROVERSIONS = "compute 2.86, volume 3.0"  # from 2.86 on, extra specs are validated
+_MICROVERSIONS = "compute 2.92, volume 3.0"  # extra specs are validated, and names of key pairs can have @ and .
 COMPUTE, IDENTITY, IMAGE, VOLUME = "/compute/v2.1", "/identity/v3", "/image/v2", "/volume/v3"
 
 

@@ -9,29 +9,40 @@ from kilonova.conf.cloud_file import CloudFile, Image
 from kilonova.embedded.images.bootstrap import build_empty_qcow2
 
 _PATCH = "application/openstack-images-v2.1-json-patch"
-_DISK_BYTES = 2**20
+_MIB = 2**20
 
 
-def match_images(api: Api, file: CloudFile, owner: str) -> list[tuple[Image, Any]]:
+def _get_owner(file: CloudFile, image: Image, projects: dict[str, str]) -> str:
+    default = "admin" if image.visibility in ("public", "community") else file.project
+    return file.get_project_id(image, image.project or default, projects)
+
+
+def match_images(api: Api, file: CloudFile, projects: dict[str, str]) -> list[tuple[Image, Any]]:
     """Return each declared image with the existing one or None. Raises CloudFileInvalid if they cannot agree."""
     existing = api.list(f"{IMAGE}/images?visibility=all&limit=1000", "images") if file.declared.images else []
     declared_ids = {image.id for image in file.declared.images}
     pairs = []
     for image in file.declared.images:
+        owner = _get_owner(file, image, projects)
         named = (one for one in existing if (one["name"], one["owner"]) == (image.name, owner))
         found = next((one for one in existing if one["id"] == image.id), None)
         found = found or next((one for one in named if one["id"] not in declared_ids), None)
         for key in ("id", "disk_format") if found else ():
             if found and getattr(image, key) not in (None, found[key]):
                 raise file.fail(image, f"the image exists with the {key} {found[key]}: delete it, or use --fresh", key)
+        if found and image.virtual_size and found["virtual_size"] not in (None, image.virtual_size * _MIB):
+            raise file.fail(image, "the image exists with another size: delete it, or use --fresh", "virtual_size")
         pairs.append((image, found))
     return pairs
 
 
-def apply_images(api: Api, file: CloudFile, owner: str) -> None:
-    """Create or update the images, which belong to the project `owner`."""
-    for image, existing in match_images(api, file, owner):
+def apply_images(api: Api, file: CloudFile, projects: dict[str, str]) -> None:
+    """Create or update the images. projects: ids by lower-case name."""
+    for image, existing in match_images(api, file, projects):
+        owner = _get_owner(file, image, projects)
         wanted = {name: getattr(image, name) for name in ("name", "visibility", "min_disk", "min_ram")}
+        wanted |= {} if image.protected is None else {"protected": image.protected}
+        wanted |= {"owner": owner} if image.project or image.visibility in ("shared", "private") else {}
         with blame(file, image):
             new = {"disk_format": image.disk_format, "container_format": "bare", "owner": owner}
             shown = existing or api.call(
@@ -39,7 +50,8 @@ def apply_images(api: Api, file: CloudFile, owner: str) -> None:
             )
             path = f"{IMAGE}/images/{shown['id']}"
             if shown["status"] == "queued":
-                data = build_empty_qcow2(_DISK_BYTES) if image.disk_format == "qcow2" else bytes(_DISK_BYTES)
+                size = (image.virtual_size or 1) * _MIB
+                data = build_empty_qcow2(size) if image.disk_format == "qcow2" else bytes(size)
                 api.call("PUT", f"{path}/file", data, "application/octet-stream")
         for name in image.properties.keys() & {*wanted, *new, "tags"}:
             raise file.fail(image, f"{name} is an attribute of an image, not a property", f"properties.{name}")

@@ -19,12 +19,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Read the selected cloud, and write its cloud file. What could not be read is reported on standard error."""
-    from kilonova.operate import cloud_export
+    """Read the selected cloud, and write its cloud file. What it leaves out is reported on standard error."""
+    from kilonova.operate.cloud_export.document import export
 
     # Other commands prefer the administrator of a local cloud. This one reads what the user's own code would see.
     login = api_clients.select_login(arguments, credentials.DEMO)
-    text, warnings = cloud_export.export(login.session, arguments.region or login.region, login.interfaces[0])
+    text, warnings = export(login.session, arguments.region or login.region, login.interfaces[0])
     for warning in warnings:
         print(f"Warning: {warning}", file=sys.stderr)
     if arguments.output is None:

@@ -124,7 +124,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="random seed: the same requests then give the same ids, server passwords and hosts",
     )
-    text = "YAML file with the cloud's hosts, zones, flavors, images, networks, projects and quotas"
+    text = "YAML file with the cloud's region, hosts, flavors, images, networks, security groups, projects and more"
     add("--cloud-file", type=Path, metavar="FILE", help=text)
     add("--fresh", action="store_true", help="erase the cloud in the state directory and start a new one")
     add("--detach", action="store_true", help="run in the background; return when the cloud is ready")
@@ -282,7 +282,9 @@ def _serve(
             threads.guard_start_up(cloud.start)
             garbage_collection.tune()
             authority = settings.certificate.authority if settings.certificate else None
-            write_client_files(directory.path, cloud.base_url, settings.secrets, authority, settings.project)
+            write_client_files(
+                directory.path, cloud.base_url, settings.secrets, authority, settings.project, settings.region
+            )
             process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
             given = settings.config_files[1:] if settings.twin else settings.config_files
             if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in given):

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from kilonova.cmd.support import credentials
 from kilonova.cmd.support.state_dir import write_private
-from kilonova.conf.all_in_one import Secrets
+from kilonova.conf.all_in_one import DEFAULT_REGION, Secrets
 from kilonova.conf.clouds_yaml import build_client_entries
 
 _CLOUDS = {"kilonova": "demo", credentials.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
@@ -22,7 +22,12 @@ FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")
 
 
 def write_client_files(
-    directory: Path, base_url: str, secrets: Secrets, authority: Path | None = None, project: str = "demo"
+    directory: Path,
+    base_url: str,
+    secrets: Secrets,
+    authority: Path | None = None,
+    project: str = "demo",
+    region: str = DEFAULT_REGION,
 ) -> None:
     """Write `clouds.yaml` and `openrc` for clients of the cloud.
 
@@ -31,7 +36,7 @@ def write_client_files(
     """
     import yaml
 
-    entries = build_client_entries(base_url, secrets, authority, project)
+    entries = build_client_entries(base_url, secrets, authority, project, region)
     document = {"clouds": {name: entries[user] for name, user in _CLOUDS.items()}}
     heading = "# Written by `kilonova up` at each start; changes made here are lost.\n"
     write_private(directory / "clouds.yaml", heading + yaml.safe_dump(document, sort_keys=False))

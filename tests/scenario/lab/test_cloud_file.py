@@ -19,13 +19,14 @@ from tests.support.cloud import cloud_fixture, start_cloud
 from tests.support.cloud_process import CloudProcess, call
 from tests.support.cloud_process import login as log_in
 from tests.support.compute_client import login
-from tests.support.resources import IMAGE, NETWORK, VOLUME, wait_for_status
+from tests.support.resources import IDENTITY, IMAGE, NETWORK, VOLUME, wait_for_status
 
 pytestmark = pytest.mark.slow(sample=10)
 EXAMPLE = (Path(__file__).parents[3] / "examples/cloud.yaml").read_text()
 UBUNTU, EXTERNAL = "5d4c1e9a-7b52-4a0e-9f3c-2a6b8d1e0f24", "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
 DECLARED = re.compile(
-    r'INSERT INTO "\w*(flavor|aggregate|image|network|subnet|router|port|project|grant|quota|type|host_mapping)'
+    r'INSERT INTO "\w*(flavor|key_pair|security_group|aggregate|'
+    r"image|network|subnet|router|port|project|grant|quota|type|host_mapping)"
 )
 
 
@@ -132,6 +133,38 @@ def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_aga
         assert admin.get("/networks?fields=id&sort_key=name", service=NETWORK) == networks
 
 
+def list_regions(client):
+    endpoints = client.get("/endpoints", service=IDENTITY)["endpoints"]
+    return {one["region_id"] for one in endpoints} | {
+        one["id"] for one in client.get("/regions", service=IDENTITY)["regions"]
+    }
+
+
+def test_region_key_pairs_and_security_groups_exist_after_a_start_and_a_reset_and_follow_the_file(tmp_path):
+    def read(transport):
+        demo = login(transport, "demo", "shop")
+        (group,) = demo.get("/security-groups?name=SSH", service=NETWORK)["security_groups"]
+        rules = sorted((one["direction"], one["port_range_min"]) for one in group["security_group_rules"])
+        return group["id"], rules, demo.get("/os-keypairs/deploy")["keypair"]["public_key"]
+
+    with started(tmp_path, None) as transport:
+        save(login(transport, "admin", "admin"), "before")
+    with started(tmp_path, EXAMPLE) as transport:
+        group, rules, key = read(transport)
+        assert rules == [("egress", None), ("egress", None), ("ingress", 22)]
+        assert list_regions(login(transport, "admin", "admin")) == {"GRA11"}
+    changed = EXAMPLE.replace("22", "2222").replace("GRA11", "BHS5")
+    with started(tmp_path, changed.replace("{name: deploy}", f"{{name: deploy, public_key: {key} 2}}")) as transport:
+        expected = ([("egress", None), ("egress", None), ("ingress", 2222)], f"{key} 2")
+        assert read(transport) == (group, *expected)
+        reset(login(transport, "admin", "admin"))
+        assert read(transport)[1:] == expected
+        admin = login(transport, "admin", "admin")
+        assert list_regions(admin) == {"BHS5"}
+        restore(admin, "before")
+        assert list_regions(login(transport, "admin", "admin")) == {"BHS5"}
+
+
 listening = cloud_fixture(listen=True)
 
 
@@ -152,8 +185,14 @@ listening = cloud_fixture(listen=True)
             "projects:\n- name: demo\n  quotas:\n    volume: {disks: 1}",
             "f:4: there is no volume quota disks; there are",
         ),
+        ("keypairs:\n- name: a\n- {name: b, public_key: ssh-rsa AAAA}", "f:3: "),
+        ("security_groups:\n- name: a\n  rules:\n  - protocol: tcp\n  - protocol: nosuch", "f:5: "),
+        ("security_groups:\n- name: a\n  rules:\n  - remote_group: b", "f:4: no security group has the name b"),
+        ("routers:\n- name: a\n  subnets: [b]", "f:3: no subnet has the name b"),
+        ("networks:\n- name: a\n  subnets:\n  - {cidr: 10.1.0.0/24, ipv6_address_mode: slaac}", "f:4: "),
+        ("images:\n- name: a\n  project: nobody", "f:3: the project nobody is not declared"),
     ],
-    ids=["extra-spec", "property", "project", "gateway", "quota"],
+    ids=["extra-spec", "property", "project", "gateway", "quota", "key", "rule", "remote", "subnet", "mode", "owner"],
 )
 def test_a_value_that_a_service_refuses_is_reported_with_its_line(listening, text, said):
     body = {"cloud": {"hosts": 1, "cloud_file": {"name": "f", "text": text}}}
@@ -213,6 +252,7 @@ def test_up_refuses_a_mistake_before_it_erases_anything_and_remembers_a_good_fil
         assert main(["reset", "--state-dir", str(cloud.state_dir)]) == 0
         token, endpoints = log_in(cloud.cloud("kilonova"))
         assert cloud.cloud("kilonova")["auth"]["project_name"] == "shop"
+        assert cloud.cloud("kilonova")["region_name"] == "GRA11"
         assert len(call(f"{endpoints['network']}/v2.0/networks", token=token)[1]["networks"]) == 2
 
 

@@ -7,6 +7,7 @@ from kilonova.conf.cloud_file import CloudFileInvalid
 
 ID = "0f6b2c1e-3d4a-4b5c-8d7e-9a0b1c2d3e4f"
 FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  disk: 1\n"
+SUBNET = "networks:\n- name: a\n  subnets:\n  - cidr: 10.0.0.0/24\n"
 
 
 @pytest.mark.parametrize(
@@ -38,6 +39,13 @@ FLAVOR = "flavors:\n- name: a\n  vcpus: 1\n  ram: 1\n  disk: 1\n"
         ("networks:\n- name: a\n  subnets:\n  - cidr: 10.0.0.0", "f:4: cidr must be an address range"),
         ("networks:\n- name: a\n  gateway: public", "f:3: only a network that has subnets"),
         ("projects:\n- name: a\n  quotas: {compute: {cores: -2}}", "f:3: compute.cores must be a whole number from -1"),
+        ("keypairs:\n- name: a\n- name: a", "f:3: the key pair a is already declared in line 2"),
+        ("keypairs:\n- {name: a, type: x509}", "f:2: a key pair of the type x509 needs its certificate"),
+        ("security_groups:\n- name: a\n- {name: a, project: demo}", "f:3: the security group a of demo is already"),
+        ("routers:\n- name: a\n  enable_snat: no", "f:3: enable_snat is for a router with a gateway"),
+        ("images:\n- {name: a, disk_format: raw, virtual_size: 9}", "f:2: virtual_size is for the format qcow2"),
+        (SUBNET + "    gateway_ip: 10.0.0.1\n    no_gateway: yes", "f:6: a subnet cannot have both"),
+        (SUBNET + "    ipv6_ra_mode: auto", "f:5: ipv6_ra_mode must be one of"),
         ("networks: &a [{<<: *a}]", "f"),
         ("images: [&a {<<: *a}]", "f"),
     ],
@@ -46,6 +54,27 @@ def test_a_mistake_is_reported_with_file_line_and_cause(text, said):
     with pytest.raises(CloudFileInvalid) as caught:
         cloud_file.parse("f", text)
     assert caught.value.text.startswith(said)
+
+
+@pytest.mark.parametrize(
+    ("text", "unit"),
+    [
+        *((f"flavors: [{key}: 4G]", "MiB") for key in ("ram", "swap")),
+        *((f"flavors: [{key}: 4G]", "GiB") for key in ("disk", "ephemeral")),
+        ("hosts: [ram: 4G]", "MiB"),
+        ("hosts: [disk: 1 TB]", "GiB"),
+        ("images: [min_ram: 0.5]", "MiB"),
+        ("images: [min_disk: 4G]", "GiB"),
+        ("images: [virtual_size: 4G]", "MiB"),
+        ("networks: [mtu: 9k]", "bytes"),
+        ("projects: [quotas: {compute: {ram: 4G}}]", "MiB"),
+        *((f"projects: [quotas: {{volume: {{{key}: 4T}}}}]", "GiB") for key in ("gigabytes_ssd", "backup_gigabytes")),
+        ("projects: [quotas: {compute: {cores: 4k}}]", None),
+    ],
+)
+def test_a_wrong_number_is_reported_with_its_unit(text, unit):
+    with pytest.raises(CloudFileInvalid, match=rf"to \d+, in {unit} and without the unit$" if unit else r"to \d+$"):
+        cloud_file.parse("f", text)
 
 
 def test_values_stay_as_written_and_can_be_shared():
