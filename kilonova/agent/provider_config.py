@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import yaml
 
-from kilonova.core import ids
+from kilonova.core import ids, yaml_documents
 from kilonova.core.errors import Invalid
-from kilonova.core.text_files import FileInvalid, explain_yaml_error, find_odd_space, read_text
+from kilonova.core.text_files import FileInvalid, find_odd_space, read_text
 
 LOG = logging.getLogger(__name__)
 
@@ -77,7 +77,7 @@ class _Reader:
         try:
             text = read_text(self._path)
             self._check_spaces(text)
-            root = yaml.compose(text, yaml.SafeLoader)
+            root = yaml_documents.compose(self._path, text)
             if root is None:
                 raise ProviderConfigInvalid(place=self._path, why="the file is empty")
             top = self._read_map(root, "the file", ("meta", "providers"), required="meta")
@@ -85,8 +85,8 @@ class _Reader:
             if not re.fullmatch(r"1\.\d+", version := self._read_text(meta["schema_version"], "schema_version")):
                 raise self._error(meta["schema_version"], f"schema_version is {version}, and only 1.x is supported")
             return [self._read_provider(node) for node in self._read_list(top.get("providers"), "providers")]
-        except (FileInvalid, yaml.YAMLError, ValueError, RecursionError) as error:
-            mistake = error if isinstance(error, FileInvalid) else explain_yaml_error(self._path, text, error)
+        except (FileInvalid, yaml.YAMLError) as error:
+            mistake = error if isinstance(error, FileInvalid) else yaml_documents.explain_error(self._path, text, error)
             raise ProviderConfigInvalid(place=mistake.location, why=mistake.cause) from None
 
     def _check_spaces(self, text: str) -> None:
@@ -137,7 +137,7 @@ class _Reader:
         for key, item in self._read_map(node, name, ("total", *_DEFAULTS), required="total", closed=True).items():
             is_ratio, least = key == "allocation_ratio", int(key not in ("reserved", "allocation_ratio"))
             is_number = item.tag.endswith((":int", ":float") if is_ratio else ":int")
-            value = self._values.construct_object(item) if is_number else None
+            value = yaml_documents.construct(self._path, item) if is_number else None
             if value is None or not least <= value <= _MAX_AMOUNT:
                 kind = "a number" if is_ratio else "an integer"
                 raise self._error(item, f"{key} of {name} must be {kind} from {least} to {_MAX_AMOUNT}")
@@ -168,9 +168,9 @@ class _Reader:
     def _read_pairs(self, node: yaml.Node, name: str) -> list[tuple[yaml.Node, yaml.Node]]:
         if not isinstance(node, yaml.MappingNode):
             raise self._error(node, f"{name} must be a mapping of keys to values")
-        own = [self._read_text(key, "a key") for key, _ in node.value]
+        first: dict[str, int] = {}
         for position, (key, _) in enumerate(node.value):
-            if key.value in own[:position]:
+            if first.setdefault(self._read_text(key, "a key"), position) != position:
                 raise self._error(key, f"{key.value} is there twice")
         self._values.flatten_mapping(node)  # applies `<<`, whose pairs come first
         node.value = list({key.value: (key, value) for key, value in node.value}.values())

@@ -11,13 +11,14 @@ from typing import Annotated, Final
 import msgspec
 import yaml
 
-from kilonova.core import text_files, yaml_structs
+from kilonova.core import text_files, yaml_documents, yaml_structs
 from kilonova.core.text_files import FileInvalid
 from kilonova.core.yaml_structs import Located
 
 HOST_PLACEHOLDER: Final = "{host}"
 _RESERVED_OPTIONS: Final = ("action", "option", "operation")  # the last two are former names of the first
-_NAME: Final = r"[\w.*?!\[\]-]+"
+_MAX_NAME: Final = 255
+_NAME: Final = rf"[\w.*?!\[\]-]{{1,{_MAX_NAME}}}"
 _Address = Annotated[
     str, msgspec.Meta(extra={"pattern": r"[\w.:{}-]+", "words": "a host name or an IP address, without a port"})
 ]
@@ -74,8 +75,9 @@ def _find_host_at(text: str, line: int) -> str | None:
         pairs = node.value if isinstance(node, yaml.MappingNode) else ()
         return next((value for name, value in pairs if name.value == key), None)
 
-    with suppress(yaml.YAMLError, RecursionError, ValueError, OverflowError):
-        hosts = get(yaml.compose(text, yaml.SafeLoader), "hosts")
+    with suppress(FileInvalid):
+        without_escapes = re.sub(r"\\[uU]", "//", text)  # one of them may be the mistake
+        hosts = get(yaml_documents.compose("", without_escapes), "hosts")
         entries = hosts.value if isinstance(hosts, yaml.SequenceNode) else ()
         found = [each for each in entries if each.start_mark.line < line <= each.end_mark.line + 1]
         name = get(found[-1], "name") if found else None
@@ -86,10 +88,12 @@ def _find_host_at(text: str, line: int) -> str | None:
 
 def _parse(path: str | Path, text: str) -> FencingFile:
     file = yaml_structs.parse(str(path), text, FencingFile, has_secrets=True)
-    lines: dict[str, int | None] = {}
+    seen: dict[str, Host] = {}
     for host in file.hosts:
-        if lines.setdefault(host.name, host.get_line()) != host.get_line():
-            raise FileInvalid(path, host.get_line(), f"this name is already in line {lines[host.name]}")
+        if (first := seen.setdefault(host.name, host)) is not host:
+            raise FileInvalid(path, host.get_line(), f"this name is already in line {first.get_line()}")
+        if len(host.name) > _MAX_NAME:  # matching a pattern takes more than linear time
+            raise FileInvalid(path, host.get_line("name"), f"a name has at most {_MAX_NAME} characters")
         if any(address.count(":") == 1 for address in host.check):
             raise FileInvalid(path, host.get_line("check"), "give addresses without ports, which [ha] check_ports has")
         for device in host.fence:

@@ -1,4 +1,4 @@
-"""Reads the text, JSON and YAML files that people write, with errors that give the file, the line and the cause.
+"""Reads the text and JSON files that people write, with errors that give the file, the line and the cause.
 
 An error never quotes the file, which could contain a secret.
 """
@@ -92,32 +92,3 @@ def _explain_json_error(text: str, message: str) -> tuple[int | None, str]:
     byte = re.search(r" \(byte (\d+)\)", message)  # what only strict JSON forbids, such as NaN
     position = len(text.encode()[: int(byte[1])].decode(errors="ignore")) if byte else None
     return position, re.sub(r"^JSON is malformed: | \(byte \d+\)", "", message)
-
-
-def explain_yaml_error(path: str | Path, text: str, error: Exception) -> FileInvalid:
-    """Convert the error that PyYAML raised for the text of a file."""
-    mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None) or ""
-    if mark is None:
-        position = getattr(error, "position", None)  # of a control character
-        line = None if position is None else text.count("\n", 0, position) + 1
-        return FileInvalid(path, line, f"this is not valid YAML: {getattr(error, 'reason', 'a value is malformed')}")
-    if "'\\t'" in problem:
-        problem = "indent with spaces, not with a tab"
-    elif re.search("cannot start any token|alias|anchor|tag|mapping values are not", f"{error}"):
-        problem = "check the indentation, and quote a value that has a colon or starts with a special character"
-    problem = re.sub(r",? but (found|got) '.'| '.'$", "", problem)
-    start = getattr(error, "context_mark", None)
-    if start is not None and re.search("simple key|quoted scalar", getattr(error, "context", "")):
-        mark = start  # PyYAML notices a missing colon or quote only on a later line
-    return FileInvalid(path, mark.line + 1, f"this is not valid YAML: {problem}")
-
-
-def read_yaml(path: str | Path) -> Any:
-    """Return the document in a YAML file. Raises FileInvalid."""
-    import yaml
-
-    text = read_text(path)
-    try:
-        return yaml.safe_load(text)
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise explain_yaml_error(path, text, error) from None

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 import difflib
 import re
+from functools import cache
 from typing import Any, Final, TypeVar
 
 import msgspec
 import yaml
 from msgspec import inspect
 
-from kilonova.core.text_files import FileInvalid, explain_yaml_error, find_odd_space
+from kilonova.core import yaml_documents
+from kilonova.core.text_files import FileInvalid, find_odd_space
 
-_MAX_VALUES: Final = 200_000
-"""Aliases let a short document stand for very many values."""
 _FLAGS: Final = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 
 
@@ -41,29 +41,24 @@ def parse(name: str, text: str, kind: type[T], *, has_secrets: bool = False) -> 
     has_secrets: errors quote no key either, because a missing space or quote turns a value into a key.
     """
     try:
-        root = _compose(name, text)
-        if root is None:
-            raise FileInvalid(name, None, "the file is empty")
-        result: T = _Reader(name, has_secrets=has_secrets).read(root, inspect.type_info(kind), "the file", {})
-    except (yaml.YAMLError, RecursionError) as error:
+        root = yaml_documents.compose(name, text)
+    except FileInvalid:
         for number, line in enumerate(text.split("\n"), 1):
             if odd := find_odd_space("".join(re.findall(r"^[\s-]*|:\s", line))):  # where YAML needs plain spaces
                 raise FileInvalid(name, number, f"this is not valid YAML: {odd}") from None
-        raise explain_yaml_error(name, text, error) from None
+        raise
+    if root is None:
+        raise FileInvalid(name, None, "the file is empty")
+    result: T = _Reader(name, has_secrets=has_secrets).read(root, _inspect(kind), "the file", {})
     return result
 
 
-def _compose(name: str, text: str) -> yaml.Node | None:
-    loader = yaml.SafeLoader(text)
-    try:
-        return loader.get_single_node()
-    except (ValueError, OverflowError):
-        raise FileInvalid(name, loader.line + 1, "this is not valid YAML: a number or escape is too large") from None
+_inspect: Final = cache(inspect.type_info)
 
 
 class _Reader:
     def __init__(self, name: str, *, has_secrets: bool) -> None:
-        self._name, self._has_secrets, self._count = name, has_secrets, 0
+        self._name, self._has_secrets = name, has_secrets
 
     def _describe_key(self, key: str) -> str:
         return "a key" if self._has_secrets else f"the key {key[:64]!r}"
@@ -72,9 +67,6 @@ class _Reader:
         return FileInvalid(self._name, node.start_mark.line + 1, cause)
 
     def read(self, node: yaml.Node, kind: Any, key: str, lines: dict[str, int], unit: str | None = None) -> Any:
-        self._count += 1
-        if self._count > _MAX_VALUES:
-            raise self._fail(node, f"the file has more than {_MAX_VALUES} values")
         if not node.tag.startswith("tag:yaml.org"):
             raise self._fail(node, f"quote the value of {key}, which starts with an exclamation mark")
         lines[key] = node.start_mark.line + 1
@@ -110,7 +102,7 @@ class _Reader:
         text: str = node.value
         if odd := find_odd_space(text[:1] + text[-1:]):
             raise self._fail(node, f"{key} is not valid: {odd}")
-        if re.search(r"[\0\ud800-\udfff]", text):
+        if "\0" in text:
             raise self._fail(node, f"{key} has an escape that stands for no valid character")
         if isinstance(kind, inspect.BoolType):
             if text.lower() not in _FLAGS:
@@ -133,7 +125,7 @@ class _Reader:
         values, lines = {}, {"": node.start_mark.line + 1}
         for name, (key, value) in self._get_pairs(node, what).items():
             if name not in fields:
-                similar = difflib.get_close_matches(name.lower(), fields, 1)
+                similar = difflib.get_close_matches(name[:64].lower(), fields, 1)
                 advice = find_odd_space(name) or (
                     f"did you mean {similar[0]}?" if similar else f"the keys here are {', '.join(fields)}"
                 )
@@ -152,12 +144,12 @@ class _Reader:
         merged: dict[str, tuple[yaml.Node, yaml.Node]] = {}
         own: dict[str, tuple[yaml.Node, yaml.Node]] = {}
         for key, value in node.value:
-            self._count += 1
-            if not isinstance(key, yaml.ScalarNode) or self._count > _MAX_VALUES:
-                raise self._fail(key, "a key must be text, in a file of a reasonable size")
+            if not isinstance(key, yaml.ScalarNode) or "\0" in key.value:
+                raise self._fail(key, "a key must be text")
             if key.tag == "tag:yaml.org,2002:merge":
                 for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
-                    merged = self._get_pairs(source, "the value of <<") | merged
+                    for name, pair in self._get_pairs(source, "the value of <<").items():
+                        merged.setdefault(name, pair)
             elif key.value in own:
                 line = own[key.value][0].start_mark.line + 1
                 raise self._fail(key, f"{self._describe_key(key.value)} is already in line {line}")

@@ -15,7 +15,7 @@ import yaml
 from oslo_policy import _parser
 
 from kilonova.conf.errors import ConfigError
-from kilonova.core import text_files
+from kilonova.core import text_files, yaml_documents
 from kilonova.core.text_files import FileInvalid
 
 LOG = logging.getLogger(__name__)
@@ -103,11 +103,8 @@ def _read_entries(version: Version) -> Iterator[_Entry]:
     path = version[0]
     text = text_files.read_text(path)
     text_files.check_locale(path, text)
-    try:
-        yaml.safe_load(text)
-        root = yaml.compose(text, yaml.SafeLoader)
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise text_files.explain_yaml_error(path, text, error) from None
+    yaml_documents.construct(path, yaml_documents.compose(path, text))  # as oslo.policy will
+    root = yaml_documents.compose(path, text)
     if root is None or root.value in ("", []):
         return
     if not isinstance(root, yaml.MappingNode):

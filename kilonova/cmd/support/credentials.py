@@ -101,6 +101,9 @@ def _load_client_config() -> Any:
     named = os.environ.get("OS_CLIENT_CONFIG_FILE")
     path = next((file for file in (named, *loader.CONFIG_FILES) if file and Path(file).exists()), "clouds.yaml")
     secure_files = [*([str(Path(named).with_name("secure.yaml"))] if named else []), *loader.SECURE_FILES]
+    named_secure = os.environ.get("OS_CLIENT_SECURE_FILE")
+    for files in ([named, *loader.CONFIG_FILES], [named_secure, *secure_files], loader.VENDOR_FILES):
+        _check_syntax([file for file in files if file and os.access(file, os.R_OK)][:1])  # those that it reads
     log = logging.getLogger("openstack.config")
     log.addFilter(_refuse_skipped_file)
     try:
@@ -123,9 +126,11 @@ def _check_syntax(paths: list[str]) -> None:
 
     The message of the parser in openstacksdk is not used, because it can quote a line with a password.
     """
+    from kilonova.core import yaml_documents
+
     for path in filter(os.path.exists, paths):
         try:
-            (text_files.read_json if path.endswith(".json") else text_files.read_yaml)(path)
+            (text_files.read_json if path.endswith(".json") else yaml_documents.read)(path)
             text_files.check_locale(path, text_files.read_text(path))
         except text_files.FileInvalid as error:
             raise CloudFileUnusable(path=error.location, reason=error.cause) from None
@@ -161,18 +166,20 @@ def read_entry(path: Path, cloud: str = ADMIN) -> dict[str, Any]:
 
     Raises CloudEntryNotFound and CloudFileUnusable.
     """
-    import yaml
+    from kilonova.core import yaml_documents
 
     file = path / "clouds.yaml"
     try:
-        clouds = yaml.safe_load(file.read_text(encoding="utf-8"))["clouds"]
+        clouds = yaml_documents.construct(file, yaml_documents.compose(file, file.read_text(encoding="utf-8")))[
+            "clouds"
+        ]
         if cloud in clouds:
             return {**clouds[cloud], "auth": dict(clouds[cloud]["auth"])}
     except FileNotFoundError:
         pass
     except OSError as error:
         raise CloudFileUnusable(path=str(file), reason=(error.strerror or str(error)).lower()) from error
-    except (yaml.YAMLError, ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError) as error:
         raise CloudFileUnusable(path=str(file), reason="it is damaged, and the next start writes it again") from error
     raise CloudEntryNotFound(cloud=cloud, files=str(file))
 

@@ -46,8 +46,8 @@ SUBNET = "networks:\n- name: a\n  subnets:\n  - cidr: 10.0.0.0/24\n"
         ("images:\n- {name: a, disk_format: raw, virtual_size: 9}", "f:2: virtual_size is for the format qcow2"),
         (SUBNET + "    gateway_ip: 10.0.0.1\n    no_gateway: yes", "f:6: a subnet cannot have both"),
         (SUBNET + "    ipv6_ra_mode: auto", "f:5: ipv6_ra_mode must be one of"),
-        ("networks: &a [{<<: *a}]", "f"),
-        ("images: [&a {<<: *a}]", "f"),
+        ("networks: &a [{<<: *a}]", "f:1: an alias is inside"),
+        ("images: [&a {<<: *a}]", "f:1: an alias is inside"),
     ],
 )
 def test_a_mistake_is_reported_with_file_line_and_cause(text, said):

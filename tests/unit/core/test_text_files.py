@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kilonova.cmd.main import main
-from kilonova.core.text_files import FileInvalid, read_json, read_yaml
+from kilonova.core.text_files import FileInvalid, read_json
+from kilonova.core.yaml_documents import read as read_yaml
 
 
 @pytest.mark.parametrize(
