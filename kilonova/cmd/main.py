@@ -15,7 +15,7 @@ import os
 import sys
 from collections.abc import Sequence
 from types import ModuleType
-from typing import NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from kilonova import __version__
 from kilonova.conf.errors import ConfigError
@@ -38,6 +38,7 @@ GROUPS = (
         "env": "print the variables that point OpenStack clients at the cloud",
         "page": "open the cloud's web UI as its administrator",
         "status": "show the state and the problems of a cloud",
+        "logs": "print the cloud's log, or follow it",
         "down": "stop the cloud and keep its data",
         "cloud-file": "write a file for `up --cloud-file` from any OpenStack cloud",
         "backup": "copy the cloud to a directory, even while it runs",
@@ -96,6 +97,24 @@ GROUPS = (
 )  # fmt: skip
 COMMANDS = {name: text for group in GROUPS for name, text in group.commands.items()}
 """The subcommands with their help texts."""
+_SYNONYMS = {
+    **dict.fromkeys(("start", "run", "serve", "create"), "up"),
+    **dict.fromkeys(("stop", "halt", "shutdown", "kill"), "down"),
+    **dict.fromkeys(("ui", "web", "gui", "dashboard", "open"), "page"),
+    **dict.fromkeys(("ps", "info", "health"), "status"),
+    "restart": "down, and then up",
+}
+"""What other tools call the commands, for the message about an unknown one."""
+
+
+class _Parser(argparse.ArgumentParser):
+    """A parser that itself refuses unknown arguments, so that the error shows the usage of the subcommand."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        parsed, unknown = super().parse_known_args(args, namespace)
+        if unknown and "_ARGCOMPLETE" not in os.environ:
+            self.error(f"unrecognized arguments: {' '.join(unknown)}")
+        return parsed, unknown
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -105,6 +124,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments) or ["help"]
     if words[0] == "help":
         words = [*words[1:], "--help"]
+    elif words == ["version"]:
+        words = ["--version"]
     name = next((word for word in words if not word.startswith("-")), None)
     parser = _parser(name)
     if name not in COMMANDS and words[0] == name:
@@ -162,7 +183,7 @@ def _complete() -> None:
 def _format_unknown_command(name: str) -> str:
     from difflib import get_close_matches
 
-    similar = " or ".join(get_close_matches(name, COMMANDS, 2))
+    similar = _SYNONYMS.get(name) or " or ".join(get_close_matches(name, COMMANDS, 2))
     return f"there is no command {name}. " + (f"Did you mean {similar}?" if similar else "See `kilonova --help`.")
 
 
@@ -175,7 +196,7 @@ def _format_overview() -> str:
 
 def _parser(name: str | None) -> argparse.ArgumentParser:
     """Build the argument parser. Only the subcommand `name` is imported and gets its options."""
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         prog="kilonova",
         usage="kilonova COMMAND [options]",
         description=_format_overview(),

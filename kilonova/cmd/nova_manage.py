@@ -7,9 +7,12 @@ The command prints its results and writes no log.
 from __future__ import annotations
 
 import argparse
+import os
+import shutil
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NoReturn
@@ -79,7 +82,21 @@ def run(arguments: Sequence[str]) -> int:
 def script() -> NoReturn:
     """Run `nova-manage` as a console script and exit with its exit code."""
     stack_dump.install()
+    if other := _find_other_program():
+        print_notice(f"{_PROGRAM}: Warning: this is Kilonova's {_PROGRAM}. PATH has another one: {to_printable(other)}")
     sys.exit(run(sys.argv[1:]))
+
+
+def _find_other_program() -> str | None:
+    """Return the first `nova-manage` in PATH that is not Kilonova's, such as Nova's own on a controller."""
+    for directory in os.get_exec_path():
+        if (path := shutil.which(_PROGRAM, path=directory)) is None:
+            continue
+        with suppress(OSError), open(path, "rb") as file:
+            if b"kilonova.cmd" in file.read(4096):
+                continue
+        return path
+    return None
 
 
 def _build_parser() -> argparse.ArgumentParser:

@@ -20,6 +20,7 @@ DEFAULT_HOST = "127.0.0.1"
 DEFAULT_PORT = 8774
 DEFAULT_HOSTS = 4
 MAX_SEED = 2**53 - 1  # the largest number that every JSON parser reads exactly
+LOG_FILE = "kilonova.log"
 DEFAULT_REGION = "RegionOne"
 DEFAULT_PRIVATE_CIDR = "10.0.0.0/16"
 DEFAULT_PUBLIC_CIDR = "172.24.4.0/24"
@@ -132,7 +133,7 @@ class AllInOneSettings:
     @property
     def log_file(self) -> Path:
         """The log file of the process."""
-        return self.state_dir / "kilonova.log"
+        return self.state_dir / LOG_FILE
 
     @property
     def base_url(self) -> str:

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 
 def format_count(number: int, noun: str) -> str:
     """Format a count with its noun in singular or plural: `1 host`, `1,000 hosts`."""
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def to_natural_key(name: str) -> list[tuple[int, str]]:
+    """Return a key that sorts the numbers in names by value: `compute-4` before `compute-10`."""
+    parts = re.split(r"([0-9]+)", name)
+    return [(len(part.lstrip("0")), part.lstrip("0")) if index % 2 else (0, part) for index, part in enumerate(parts)]
 
 
 def format_list(names: Sequence[str], limit: int = 10) -> str:

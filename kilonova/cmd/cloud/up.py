@@ -22,7 +22,8 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import certificate, nova_twin, qemu_guests, state_dir, up_option_types
+from kilonova import __version__
+from kilonova.cmd.support import certificate, nova_twin, qemu_guests, running_options, state_dir, up_option_types
 from kilonova.cmd.support.banner import build_banner
 from kilonova.cmd.support.client_files import write_client_files
 from kilonova.cmd.support.detach import run_in_background
@@ -127,7 +128,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     text = "YAML file with the cloud's region, hosts, flavors, images, networks, security groups, projects and more"
     add("--cloud-file", type=Path, metavar="FILE", help=text)
     add("--fresh", action="store_true", help="erase the cloud in the state directory and start a new one")
-    add("--detach", action="store_true", help="run in the background; return when the cloud is ready")
+    text = "run in the background; return when the cloud is ready, or at once if it runs with these options"
+    add("-d", "--detach", action="store_true", help=text)
     add(
         "--config-file",
         type=Path,
@@ -147,7 +149,9 @@ def run(arguments: argparse.Namespace) -> int:
     config_files = tuple(_require_readable(path.absolute()) for path in arguments.config_file)
     own_certificate = certificate.from_arguments(arguments)
     path = state_dir.get_path(arguments)
-    state_dir.require_not_running(path)  # before the port, which that cloud may have
+    if url := running_options.find_matching_cloud(arguments, path):  # before the port, which that cloud may have
+        print(f"Kilonova {__version__} already runs at {url} with these options.\nready")
+        return 0
     port = get_systemd_port() or find_free_port(arguments.host, arguments.port)
     nova_twin.check_arguments(arguments, path)
     _check_guests(arguments, path)
@@ -266,7 +270,7 @@ def _serve(
     heading: list[str],
     arguments: argparse.Namespace,
 ) -> int:
-    stopped = _stop_on_signals()
+    stopped, summary = _stop_on_signals(), running_options.summarize(arguments)
     gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
     notices: list[logging.LogRecord] = []
     with _translate_start_errors(settings), log.copy_records(notices):
@@ -291,7 +295,7 @@ def _serve(
                 process["config_options"] = options
             if options := _format_listen_options(arguments):
                 process["listen_options"] = options
-            directory.write("process.json", process)
+            directory.write("process.json", process | summary)
         lines = heading + build_banner(
             settings, cloud.base_url, clock.monotonic() - _started, detached=arguments.detach
         )

@@ -11,17 +11,20 @@ import os
 import signal
 import sys
 from collections import Counter
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import config_options, table_output
+from kilonova.cmd.support import config_options, state_dir, table_output
 from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
     from kilonova.operate.doctor.report import Finding, Report
 
 _BOOT_OPTIONS = ("image", "flavor", "network", "volume_type", "boot_timeout")
+_NO_FILE = "Name a deployment's file with --config-file. For a cloud of `kilonova up`, give only --state-dir"
+_WRONG_FILE = "Correct the file, or name another one with --config-file"
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -39,6 +42,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
         help="Placement's configuration file, to also check its database and user; repeatable",
         **file,
     )
+    text = "check the cloud of `kilonova up` in this directory (default: the usual one, if there is no configuration)"
+    add("--state-dir", type=Path, metavar="DIR", help=text)
     table_output.add_format_option(parser, "text")
     add("--timeout", default=20.0, help="timeout of each check in seconds (default 20)", **seconds)
     add("--boot", action="store_true", help="also create and remove a server with a port and a volume")
@@ -86,6 +91,8 @@ def _check_and_print(arguments: argparse.Namespace) -> int:
         arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot or --hosts")
     if empty := [name for name in _BOOT_OPTIONS if getattr(arguments, name) == ""]:
         arguments.usage_error(f"--{empty[0].replace('_', '-')} needs a name or an id")
+    if arguments.state_dir and _needs_configuration(arguments):
+        arguments.usage_error("--state-dir cannot be used with configuration files, --boot or --hosts")
     report = Report(arguments.timeout, _print_finding if arguments.format == "text" else lambda _: None)
     logging.disable()  # log lines would only repeat the findings
     previous_handlers = {  # so that a test server is removed
@@ -119,7 +126,24 @@ def _print_summary(report: Report) -> None:
         table_output.show(("host", *steps), ((host, *row.values()) for host, row in report.table.items()))
 
 
+def _needs_configuration(arguments: argparse.Namespace) -> bool:
+    return bool(arguments.config_file or arguments.placement_config_file or arguments.boot)
+
+
 def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
+    from kilonova.cmd.support import all_in_one_checks
+
+    if not (arguments.state_dir or _needs_configuration(arguments) or os.path.lexists(config_options.DEFAULT_FILE)):
+        with suppress(state_dir.StateDirUnusable):
+            arguments.state_dir = path if state_dir.read_stored_state(path := state_dir.get_path(arguments)) else None
+    if arguments.state_dir:
+        for finding in all_in_one_checks.list_findings(state_dir.get_path(arguments)):
+            report.add(finding)
+    else:
+        _check_deployment(report, arguments)
+
+
+def _check_deployment(report: Report, arguments: argparse.Namespace) -> None:
     from kilonova.conf.load import ConfigError, load
     from kilonova.operate.doctor.all_checks import run_checks
     from kilonova.operate.doctor.boot_test import BootOptions
@@ -131,7 +155,8 @@ def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
         conf = load(files, warn=False)
         placement = load(arguments.placement_config_file or files, application="placement", warn=False)
     except ConfigError as error:
-        report.add(Finding("configuration", Result.FAILURE, str(error), "That option, or --config-file"))
+        is_missing = not all(map(os.path.exists, (*files, *arguments.placement_config_file)))
+        report.add(Finding("configuration", Result.FAILURE, str(error), _NO_FILE if is_missing else _WRONG_FILE))
         return
     has_placement = arguments.placement_config_file or placement.placement_database.connection
     seconds = 600.0 if arguments.boot_timeout is None else arguments.boot_timeout

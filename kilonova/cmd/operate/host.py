@@ -32,6 +32,10 @@ _CONTROL_COMMANDS: Final = {
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands of `kilonova host` to its argument parser."""
     commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
+    text = "list all hosts, like `status` without a host"
+    listing = commands.add_parser("list", help=text, description=f"{text.capitalize()}.")
+    listing.set_defaults(host=None)
+    api_clients.add_options(listing)
     for name, text in (_START_COMMANDS | _CONTROL_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
         count = "?" if name == "status" else None

@@ -22,7 +22,7 @@ _GOALS: Final = {
 }
 _CONTROLS: Final = {
     "status": "show the latest rebalancing",
-    "pause": "start no more moves until --resume; running moves finish",
+    "pause": "start no more moves until `resume`; running moves finish",
     "resume": "continue a paused rebalancing",
     "cancel": "end the rebalancing after the running moves have finished",
 }
@@ -33,13 +33,15 @@ _TITLE: Final = "rebalancing"
 class OptionsConflict(Invalid):
     """An option of `kilonova rebalance` has no meaning together with another one."""
 
-    code, message = "rebalance_options_conflict", "--{option} cannot be used with --{other}."
+    code, message = "rebalance_options_conflict", "--{option} cannot be used with {other}."
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova rebalance` to its argument parser."""
     choice = parser.add_mutually_exclusive_group(required=True)
-    for name, text in (_GOALS | _CONTROLS).items():
+    text = ", ".join(f"`{name}` ({text})" for name, text in _CONTROLS.items())
+    choice.add_argument("control", nargs="?", choices=_CONTROLS, metavar="COMMAND", help=text)
+    for name, text in (_GOALS | {name: f"the same as the command `{name}`" for name in _CONTROLS}).items():
         choice.add_argument(f"--{name}", dest="do", action="store_const", const=name, help=text)
     add = partial(parser.add_argument, default=None)
     add("--plan", action="store_true", help="show the moves and the servers that cannot move, and move nothing")
@@ -60,6 +62,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Plan, start, control or show a rebalancing."""
+    arguments.do = arguments.do or arguments.control
     _check_options(arguments)
     call = partial(api_clients.call_plainly, api_clients.create_scheduler_client(arguments))
     given = {name: value for name in (*_FIELDS, "parallel") if (value := getattr(arguments, name)) is not None}
@@ -78,7 +81,7 @@ def run(arguments: argparse.Namespace) -> int:
         if arguments.do not in ("status", "pause") if arguments.wait is None else arguments.wait:
             latest = batch_progress.follow(_TITLE, latest, lambda: call("GET", "/rebalance")["rebalance"])
     except KeyboardInterrupt:
-        print("\nThe rebalancing continues in the background. To stop it: kilonova rebalance --cancel", file=sys.stderr)
+        print("\nThe rebalancing continues in the background. To stop it: kilonova rebalance cancel", file=sys.stderr)
         return 130
     table_output.show_document(latest, arguments.format, _print_rebalancing)
     return int(arguments.do not in ("pause", "cancel") and batch_progress.is_incomplete(latest))
@@ -87,11 +90,11 @@ def run(arguments: argparse.Namespace) -> int:
 def _check_options(arguments: argparse.Namespace) -> None:
     """Raise OptionsConflict for an option that would have no effect."""
     unused: tuple[str, ...] = ()
-    other = arguments.do
+    other = arguments.control or f"--{arguments.do}"
     if arguments.do in _CONTROLS:
         unused = (*_FIELDS, "plan", "parallel", *(("wait",) if arguments.do == "pause" else ()))
     elif arguments.plan:
-        unused, other = ("parallel", "wait"), "plan"
+        unused, other = ("parallel", "wait"), "--plan"
     for name in unused:
         if getattr(arguments, name) is not None:
             raise OptionsConflict(option=name.replace("_", "-"), other=other)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from kilonova.cmd.support import api_clients, lab_api
 from kilonova.core.errors import KilonovaError
-from kilonova.core.humanize import format_list
+from kilonova.core.humanize import format_list, to_natural_key
 
 _SERVER_LIMIT: Final = 100
 _ERROR_LIMIT: Final = 3
@@ -18,7 +18,7 @@ def list_compute_services(arguments: argparse.Namespace) -> list[dict[str, Any]]
     """Return the compute services of the selected cloud, sorted by host. Raises the errors of `api_clients.call`."""
     compute = api_clients.create_compute_client(arguments)
     services = api_clients.call(compute, "GET", "/os-services?binary=nova-compute")["services"]
-    return sorted(services, key=lambda service: service["host"])
+    return sorted(services, key=lambda service: to_natural_key(service["host"]))
 
 
 def find(path: Path) -> dict[str, Any]:

@@ -5,7 +5,7 @@ The directory contains:
     lock          held (flock) as long as a process uses the directory
     state.json    format of the directory, version of the program, options of the first start, and the cloud file
     secrets.json  generated passwords, readable by the owner only
-    process.json  pid and URL of the running process
+    process.json  pid, URL and options of the running process
     twin.*        the copy of Nova's cloud, if this cloud is its twin (see `conf.all_in_one`)
     clouds.yaml   openrc      configuration for clients, readable by the owner only
     client        a virtual environment with the openstack command, which users create; `--fresh` does not delete it
@@ -22,7 +22,7 @@ import json
 import os
 import shlex
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -137,11 +137,19 @@ def require_running(path: Path) -> dict[str, Any]:
     return process
 
 
-def require_not_running(path: Path) -> None:
-    """Raise StateDirInUse if a cloud runs in a state directory. Any other problem is left to `acquire`."""
+def require_not_running(path: Path, differences: Sequence[str] = ()) -> None:
+    """Raise StateDirInUse if a cloud runs in a state directory. Any other problem is left to `acquire`.
+
+    differences: the requested options that the cloud does not have, for the message.
+    """
     with suppress(StateDirUnusable, StateDirDamaged):
         if process := read_process_info(path):
-            _raise_in_use(path, process)
+            _raise_in_use(path, process, differences)
+
+
+def read_admin_password(path: Path) -> str | None:
+    """Return the stored password of admin, read without the lock."""
+    return (_read_json(path, "secrets.json") or {}).get("admin_password")
 
 
 def read_stored_state(path: Path) -> dict[str, Any]:
@@ -298,8 +306,9 @@ def _lock(path: Path, lock: int) -> None:
     _raise_in_use(path, _read_json(path, "process.json") or {})
 
 
-def _raise_in_use(path: Path, process: dict[str, Any]) -> NoReturn:
+def _raise_in_use(path: Path, process: dict[str, Any], differences: Sequence[str] = ()) -> NoReturn:
     by = f" by process {process['pid']} at {process['url']}" if process.keys() >= {"pid", "url"} else ""
+    by += f", which differs in {', '.join(differences)}" if differences else ""
     raise StateDirInUse(path=str(path), by=by, down=format_down_command(path))
 
 

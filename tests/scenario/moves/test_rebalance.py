@@ -64,6 +64,10 @@ def test_servers_are_spread_and_packed_again(here: RunningCloud, command: Comman
     assert (command("rebalance", "--pack", "--parallel", "4")[0], count_servers()) == (0, [3])
     assert wait_for_status(admin, stopped, "SHUTOFF")[HOST] == ONE
     assert "the latest rebalancing is done" in command("rebalance", "--cancel")[1]
+    for word in ("status", "pause", "resume", "cancel"):
+        assert command("rebalance", "-f", "json", word) == command("rebalance", f"--{word}", "-f", "json")
+    assert json.loads(command("rebalance", "status", "-f", "json")[1])["goal"] == "pack"
+    assert "--max-moves cannot be used with cancel." in command("rebalance", "cancel", "--max-moves", "2")[1]
 
     def list_sent() -> list[tuple[str, str, int]]:
         rows = [row for row in sent_notifications.sent(here) if row["event_type"].startswith("rebalance.")]

@@ -52,7 +52,7 @@ def follow_readme(shell, version, source):
     source: the arguments of `uv tool install` that stand for the checkout.
     """
     script = re.search(r"## Install, run and test\n.*?```\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1]
-    script = replace_once(script, "uv tool install . && ", f"uv tool install {shlex.join(source)}\n")
+    script = replace_once(script, "--compile-bytecode . && ", f"--compile-bytecode {shlex.join(source)}\n")
     script = replace_once(script, "kilonova up ", f"kilonova up {UP_OPTIONS} ")
     printed = shell("sh", "-ec", script, UV_PYTHON=unlocked.find_python(version))
     assert re.search(r"\| status +\| ACTIVE ", printed), printed

@@ -111,7 +111,7 @@ def test_a_taken_port_is_refused_before_anything_is_made(kilonova: Run, tmp_path
 
 def test_a_state_directory_in_use_is_refused(kilonova: Run) -> None:
     kilonova("up", "--port", "0", "--detach")
-    for arguments in ((), ("--fresh",), ("--detach",)):
+    for arguments in ((), ("--fresh",), ("--detach", "--seed=1")):
         said = one_sentence(kilonova("up", "--port", "0", *arguments))
         assert re.search(r"in use by process \d+ at http://127.0.0.1:\d+", said)
     assert kilonova("status").returncode == 0
@@ -212,3 +212,19 @@ def test_the_restart_hint_has_the_configuration(kilonova, tmp_path):
     (file := tmp_path / "my.conf").write_text("[quota]\ncores = 1\n")
     kilonova("up", "--detach", "--port", "0", "--tls", "--config-file", str(file))
     assert f"To start it again: kilonova up --port 0 --tls --config-file {file}\n" in kilonova("down").stdout
+
+
+def test_a_second_detached_start_succeeds_only_if_it_asks_for_the_running_cloud(kilonova: Run, tmp_path: Path) -> None:
+    (config := tmp_path / "a.conf").write_text("[DEFAULT]\n")
+    (tmp_path / "cloud.yaml").write_text("zones: [a]")
+    same = ("up", "-d", "--port", "0", "--config-file", str(config))
+    first = kilonova(*same, "--hosts", "2")
+    url = re.search(r"http://\S+", first.stdout)[0]
+    for options in ((), ("--hosts", "2", "--guests", "simulated", "--port", url.rpartition(":")[2])):
+        again = kilonova(*same, *options)
+        assert (again.returncode, url in again.stdout, again.stdout.splitlines()[-1]) == (0, True, "ready")
+    assert "differs" not in one_sentence(kilonova(*same, "--fresh"))
+    config.write_text("[DEFAULT]\ndebug = true\n")
+    others = ("--hosts=3", "--admin-password=other", "--seed=1", "--tls", f"--cloud-file={tmp_path}/cloud.yaml")
+    said = one_sentence(kilonova(*same, *others, "--port=1"))
+    assert "differs in --hosts, --admin-password, --seed, --config-file, --tls, --port, --cloud-file: stop" in said
