@@ -35,10 +35,10 @@ class _Loader(yaml.SafeLoader):
     def _fail(self, mark: Any, cause: str) -> FileInvalid:
         return FileInvalid(self._path, mark.line + 1, cause)
 
-    def fetch_flow_collection_start(self, token_class: Any) -> None:  # type: ignore[override]
+    def fetch_flow_collection_start(self, token_class: Any) -> None:
         if self.flow_level >= _MAX_DEPTH:  # the scanner reads ahead of `compose_node`
-            raise self._fail(self.get_mark(), _TOO_DEEP)  # type: ignore[no-untyped-call]
-        super().fetch_flow_collection_start(token_class)  # type: ignore[no-untyped-call]
+            raise self._fail(self.get_mark(), _TOO_DEEP)
+        super().fetch_flow_collection_start(token_class)
 
     def compose_node(self, parent: Any, index: Any) -> Any:
         event = self.peek_event()  # type: ignore[no-untyped-call]

@@ -42,7 +42,7 @@ def run(arguments: argparse.Namespace) -> int:
     """Print the log and, with --follow, what is added to it."""
     path = state_dir.get_path(arguments) / LOG_FILE
     try:
-        file = path.open("rb")
+        file: BinaryIO = path.open("rb")
     except OSError as error:
         raise LogUnreadable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
     try:

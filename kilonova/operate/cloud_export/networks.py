@@ -20,7 +20,7 @@ _NETWORK: Final = {
     "dns_domain": "",
     "tags": [],
 }
-_SUBNET: Final = {
+_SUBNET: Final[Entry] = {
     "gateway_ip": None,
     "enable_dhcp": None,
     "dns_nameservers": [],
