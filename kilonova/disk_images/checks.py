@@ -26,6 +26,7 @@ QEMU_FORMATS: Final = {
 }  # fmt: skip
 """The supported disk formats of the image service, each with QEMU's name for it."""
 
+_ARCHIVES: Final = frozenset(("ova", "docker", "compressed"))  # container formats whose bytes are no disk
 _RAW_CONTENTS: Final = frozenset(("raw", "gpt", "iso", "luks"))  # what the inspectors may find in a raw disk
 _UNSAFE: Final = {
     "backing_file": "it names a backing file",
@@ -49,7 +50,7 @@ class ImageRefused(Invalid):
 
 def detect_format(path: Path) -> str:
     """Detect a file's disk format from its content, and return the image service's name for it."""
-    return _describe_format(_inspect(path))
+    return _describe_format(inspect(path))
 
 
 def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
@@ -57,7 +58,7 @@ def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
 
     limit: the maximum virtual size. Raises ImageRefused.
     """
-    format, inspectors = get_qemu_format(disk_format), _inspect(path)
+    format, inspectors = get_qemu_format(disk_format), inspect(path)
     if _is_descriptor(_read_header(path)):
         raise ImageRefused(why=_UNSAFE["descriptor"])
     if inspectors.keys() - _RAW_CONTENTS != (set() if format == "raw" else {disk_format}):
@@ -83,13 +84,21 @@ def get_qemu_format(disk_format: str) -> str:
     return QEMU_FORMATS[disk_format]
 
 
+def check_formats(disk_format: str, container_format: str) -> str:
+    """Return QEMU's name for an image's disk format. Raises ImageRefused if the image is not a supported disk."""
+    format = get_qemu_format(disk_format)
+    if container_format in _ARCHIVES:
+        raise ImageRefused(why=f"its container format is {container_format}, not bare")
+    return format
+
+
 def check_fits(size: int, limit: int | None) -> None:
     """Raise ImageRefused if an image's disk is larger than the disk or volume that it is meant for."""
     if limit is not None and size > limit:
         raise ImageRefused(why=f"it needs a disk of {size} bytes, and the disk has only {limit}")
 
 
-def _inspect(path: Path) -> dict[str, FileInspector]:
+def inspect(path: Path) -> dict[str, FileInspector]:
     """Return the formats that match. There may be several: a bootable ISO image has a partition table too."""
     with path.open("rb") as file:
         stream = format_inspector.InspectWrapper(file)

@@ -7,13 +7,10 @@ import hashlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
 
 from kilonova.core.image_data import ImageData
 from kilonova.disk_images import checks, files, qemu_img
 from kilonova.disk_images.checks import ImageRefused
-
-_ARCHIVES: Final = frozenset(("ova", "docker", "compressed"))  # container formats whose bytes are no disk
 
 
 def to_raw(image: ImageData, target: Path, *, limit: int | None = None) -> None:
@@ -21,9 +18,7 @@ def to_raw(image: ImageData, target: Path, *, limit: int | None = None) -> None:
 
     limit: the maximum virtual size in bytes. Raises ImageRefused, OSError, and the errors of the download.
     """
-    format = checks.get_qemu_format(image.disk_format)
-    if image.container_format in _ARCHIVES:
-        raise ImageRefused(why=f"its container format is {image.container_format}, not bare")
+    format = checks.check_formats(image.disk_format, image.container_format)
     with files.temporary_path(target, ".download") as received:
         files.write(received, _verify_stream(image))
         checks.check(received, image.disk_format, limit=limit)

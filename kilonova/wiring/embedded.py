@@ -303,6 +303,7 @@ class EmbeddedServices:
             images=lambda ctx, image: image_client.as_user(ctx).show(image),
             compute=self._create_compute_client(compute_url, "cinder"),
             files=files,
+            image_service=image_client,
             auth_uri=self._identity.url,
         )
 

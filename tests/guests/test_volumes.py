@@ -108,7 +108,7 @@ def test_a_volume_in_use_migrates_and_its_snapshot_keeps_the_past(cloud: GuestCl
 
 @pytest.mark.full
 def test_two_guests_share_a_volume_and_both_see_it_grow(cloud: GuestCloud, pair: list[Guest]) -> None:
-    volume = Volume(cloud, multiattach=True)
+    volume = Volume(cloud, volume_type="multiattach")
     for guest in pair:
         volume.attach(guest)
     before = [guest.console().count("resized disk vdb") for guest in pair]
@@ -128,8 +128,9 @@ def test_a_guest_boots_from_a_volume_which_is_copied_and_reimaged(cloud: GuestCl
     guest = cloud.boot("on-volume", block_device_mapping_v2=[root])
     guest.run("echo mine >note && sync")
     action = "os-volume_upload_image"
-    uploaded = volume.act(action, image_name="uploaded", disk_format="qcow2", force=True)[action]["image_id"]
-    volume.has(status="in-use")
+    clone = Volume(cloud, source_volid=volume.id)
+    uploaded = clone.act(action, image_name="uploaded", disk_format="qcow2")[action]["image_id"]
+    clone.has(status="available")
     assert cloud.demo.get(f"/images/{uploaded}", service=IMAGE)["status"] == "active"
     resources.act(cloud.demo, guest.id, "createImage", {"name": "of snapshots"})
     for image in (resources.image(cloud.demo, "of snapshots"), uploaded):

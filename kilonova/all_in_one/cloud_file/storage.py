@@ -6,7 +6,7 @@ from typing import Any
 
 from kilonova.all_in_one.cloud_file.requests import IMAGE, VOLUME, Api, blame
 from kilonova.conf.cloud_file import CloudFile, Image
-from kilonova.embedded.images.bootstrap import build_empty_qcow2
+from kilonova.embedded.images.placeholders import build_empty_qcow2
 
 _PATCH = "application/openstack-images-v2.1-json-patch"
 _MIB = 2**20

@@ -14,7 +14,7 @@ from kilonova.embedded.images import image_data, image_import, members, metadefs
 from kilonova.embedded.images.file_store import ImageFiles
 from kilonova.embedded.images.json_patch import VALIDATORS, apply
 from kilonova.embedded.images.listing import list_images
-from kilonova.embedded.images.policy import Policy
+from kilonova.embedded.images.policy import Policy, is_admin
 from kilonova.embedded.images.records import (
     CREATE,
     DEFAULTS,
@@ -24,6 +24,7 @@ from kilonova.embedded.images.records import (
     ImageNotFound,
     Limits,
     Op,
+    OwnerChangeForbidden,
     Protected,
     ReadOnly,
     Request,
@@ -98,7 +99,7 @@ def build_image_row(body: Row, owner: str | None) -> Row:
 
 
 def _create(req: Request) -> Response:
-    check_allowed(req, req.body, {})
+    check_allowed(req, req.body)
     row = build_image_row(req.body, req.ctx.project_id)
     quota = quotas.fetch_quota(req)
 
@@ -139,8 +140,10 @@ def _update(req: Request) -> dict[str, Any]:
     with req.api.database.write() as connection:
         row = reload_image(connection, req)
         changes = apply(row, media_type, req.body)
-        check_allowed(req, changes, row)
-        return render_image(req, _store(connection, row, changes))
+        if "owner" in changes and not is_admin(req.ctx):
+            raise OwnerChangeForbidden(what="change the owner of")
+        check_allowed(req, changes)
+        return render_image(req, _store(connection, row, changes) if req.body else row)
 
 
 def _delete(req: Request) -> None:

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import io
-import struct
 from collections.abc import Collection
 
 from kilonova.embedded.images.app import build_image_row
+from kilonova.embedded.images.placeholders import build_empty_qcow2
 from kilonova.embedded.images.records import ImageContext
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.images.uploads import store_image_data
 
 _DESCRIPTION = "A placeholder: an empty disk of {size} MiB without an operating system"
-_CLUSTER_BITS = 12
 
 # (name, MiB). Client suites look for a small qcow2 image named cirros-…-disk, and for a second one.
 DEFAULT_IMAGES = (("cirros-0.6.3-x86_64-disk", 112), ("blank-x86_64-disk", 16))
@@ -38,18 +37,3 @@ def bootstrap(api: ImageContext, *, owner: str, omit: Collection[str] = ()) -> N
             empty = IMAGES.update(connection, {"id": row["id"], "status": "queued"}, {"status": "saving"})
         if empty:
             store_image_data(api, row, io.BytesIO(build_empty_qcow2(size * 1024 * 1024)))
-
-
-def build_empty_qcow2(size: int) -> bytes:
-    """Return the bytes of an empty qcow2 (version 2) image: header, refcount table and block, L1 table.
-
-    size: virtual size in bytes, at most 1 GiB, because the L1 table is a single cluster.
-    """
-    cluster = 1 << _CLUSTER_BITS
-    per_table = cluster // 8 * cluster  # bytes of disk behind one second-level table
-    tables = -(-size // per_table)
-    values = (b"QFI\xfb", 2, 0, 0, _CLUSTER_BITS, size, 0, tables, 3 * cluster, cluster, 1, 0, 0)
-    header = struct.pack(">4sIQIIQIIQQIIQ", *values)
-    refcount_table = struct.pack(">Q", 2 * cluster)
-    refcounts = struct.pack(">4H", 1, 1, 1, 1)
-    return b"".join(part.ljust(cluster, b"\0") for part in (header, refcount_table, refcounts, b""))

@@ -36,10 +36,9 @@ class Source(Protocol):
 
 @dataclass(frozen=True)
 class ReceivedFile:
-    """A received upload in its temporary file: path, first bytes, size, and hex MD5 and SHA-512."""
+    """A received upload in its temporary file: path, size, and hex MD5 and SHA-512."""
 
     part: Path
-    head: bytes
     size: int
     md5: str
     sha512: str
@@ -66,13 +65,11 @@ class ImageFiles:
         unique = ids.secret_bytes(16).hex()  # unseeded: an upload from before a reset may still be running
         part = self.path(image_id).with_suffix(f".{unique}.part")
         md5, sha512, size = hashlib.md5(usedforsecurity=False), hashlib.sha512(), 0
-        head = b""
         try:
             with part.open("xb") as out:
                 while chunk := source.read(_CHUNK):
                     md5.update(chunk)
                     sha512.update(chunk)
-                    head += chunk[: 64 - len(head)]
                     size += len(chunk)
                     files.append(out, chunk)
                 out.truncate()
@@ -83,7 +80,7 @@ class ImageFiles:
                 LOG.error("The storage of images is full: %s", error)
                 raise StorageFull(id=image_id) from error
             raise
-        return ReceivedFile(part, head, size, md5.hexdigest(), sha512.hexdigest())
+        return ReceivedFile(part, size, md5.hexdigest(), sha512.hexdigest())
 
     def commit(self, image_id: str, stored: ReceivedFile) -> None:
         """Rename the temporary file to the image's file. Raises FileNotFoundError if a reset has removed it."""
@@ -97,8 +94,8 @@ class ImageFiles:
         """Delete an image's file if it exists."""
         self.path(image_id).unlink(missing_ok=True)
 
-    def read_chunks(self, image_id: str) -> Iterator[bytes]:
-        """Return an iterator over an image's data in chunks. Raises OSError if the file is missing.
+    def read_chunks(self, image_id: str, part: range) -> Iterator[bytes]:
+        """Return an iterator over a part of an image's data in chunks. Raises OSError if the file is missing.
 
         Opens the file at once, so that a concurrent delete does not break the read.
         """
@@ -106,7 +103,8 @@ class ImageFiles:
 
         def read() -> Iterator[bytes]:
             with file:
-                while chunk := file.read(_CHUNK):
+                file.seek(part.start)
+                while chunk := file.read(min(_CHUNK, part.stop - file.tell())):
                     yield chunk
 
         return read()

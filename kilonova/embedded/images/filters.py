@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import re
 from collections.abc import Callable
 from datetime import timedelta
 
@@ -12,7 +13,7 @@ from kilonova.embedded.images.search import Condition
 
 _MAX_CONDITIONS, _MAX_VALUES = 50, 1000  # a statement of SQLite has at most a thousand levels and 32,766 values
 _NOT_FILTERS = frozenset((
-    "limit", "marker", "sort", "sort_key", "sort_dir", "member_status", "visibility", "os_hidden",
+    "limit", "marker", "sort", "sort_key", "sort_dir", "member_status", "visibility", "os_hidden", "deleted",
 ))  # fmt: skip
 
 Query = dict[str, list[str]]
@@ -31,12 +32,12 @@ def parse_conditions(query: Query) -> tuple[Condition, ...]:
 
     Hidden images are excluded unless the query has `os_hidden=true`. Raises BadQuery or TooManyFilters.
     """
-    parsed = [_parse_flag("os_hidden", query.get("os_hidden", ["false"])[-1])]
+    parsed = [_parse_flag("os_hidden", query.get("os_hidden", ["false"])[-1].lower())]
     parsed += [
         _FILTERS.get(name, _parse_property)(name, text)
         for name, values in query.items()
         if name not in _NOT_FILTERS
-        for text in values
+        for text in (values if name == "tag" else values[-1:])
     ]
     values = sum(len(condition.operands[0]) for condition in parsed if condition.compare == "in")
     if len(parsed) > _MAX_CONDITIONS or values > _MAX_VALUES:
@@ -49,17 +50,19 @@ def _parse_exact(name: str, text: str) -> Condition:
 
 
 def _parse_property(name: str, text: str) -> Condition:
+    if name.endswith(("_min", "_max")) or (name == "changes-since" and text):  # Glance reserves these
+        raise BadQuery(name=name, value=text)
     return Condition("properties", "holds_entry", (name, text))
 
 
 def _parse_tag(name: str, text: str) -> Condition:
-    return Condition("tags", "holds", (text,))
+    return Condition("tags", "holds", (text.strip(),))
 
 
 def _parse_flag(name: str, text: str) -> Condition:
-    if text.lower() not in ("true", "false"):
+    if text not in ("true", "false"):
         raise BadQuery(name=name, value=text)
-    return Condition(name, "eq", (text.lower() == "true",))
+    return Condition(name, "eq", (text == "true",))
 
 
 def parse_uint(name: str, text: str) -> int:
@@ -71,24 +74,27 @@ def parse_uint(name: str, text: str) -> int:
 
 def _parse_number(name: str, text: str) -> Condition:
     """Parse a numeric filter such as `size`, or its inclusive bounds `size_min` and `size_max`."""
-    column, value = name.removesuffix("_min").removesuffix("_max"), parse_uint(name, text)
+    column, sign = name.removesuffix("_min").removesuffix("_max"), -1 if text.startswith("-") else 1
+    value = sign * parse_uint(name, text.removeprefix("-"))
     if name.endswith("_max"):
         return Condition(column, "lt", (value + 1,))
     return Condition(column, "gte" if name.endswith("_min") else "eq", (value,))
 
 
 def _parse_text(name: str, text: str) -> Condition:
-    """Parse a text filter of the form `x`, `eq:x` or `in:x,"y, z"`."""
+    """Parse a text filter of the form `x`, `eq:x` or `in:x,"y, z"`. A value with a colon needs `eq:`."""
     word, colon, rest = text.partition(":")
     if colon and word == "in":
         try:
             values = next(csv.reader([rest], strict=True), [])
         except csv.Error:
             raise BadQuery(name=name, value=text) from None
+        if not re.fullmatch(r'(?:(?:"[^"]*+"|[^",]*+)(?:,|$))*+', rest):
+            raise BadQuery(name=name, value=text)
         return Condition(name, "in", (values,))
-    if colon and word in ("neq", "gt", "gte", "lt", "lte"):
+    if colon and word != "eq":
         raise BadQuery(name=name, value=text)
-    return _parse_exact(name, rest if colon and word == "eq" else text)
+    return _parse_exact(name, rest if colon else text)
 
 
 def _parse_time(name: str, text: str) -> Condition:

@@ -6,13 +6,18 @@ service's host.
 
 from __future__ import annotations
 
+import logging
 from typing import Any
 
 from kilonova.core.errors import Conflict, Invalid
-from kilonova.embedded.images.records import Op, Request, add_updated_at, load_target_image, reload_image
+from kilonova.embedded.database_access import Row
+from kilonova.embedded.images import inspection
+from kilonova.embedded.images.records import STAGED, Op, Request, add_updated_at, load_target_image, reload_image
 from kilonova.embedded.images.tables import IMAGES
-from kilonova.embedded.images.uploads import STAGED
+from kilonova.embedded.images.uploads import has_formats
 from kilonova.http.fields import Arr, Bool, Field, Obj, Str
+
+LOG = logging.getLogger(__name__)
 
 METHOD = "glance-direct"
 
@@ -29,19 +34,36 @@ class StoreUnknown(Conflict):
     code, message = "store_unknown", "Stores cannot be chosen: the embedded image service has only one."
 
 
+class StoresContradict(Invalid):
+    code, message = "stores_contradict", "all_stores cannot be combined with a choice of stores."
+
+
 class NotStaged(Conflict):
-    code, message = "not_staged", "Image {id} is {status}; stage its data before the import."
+    code, message = "not_staged", "Image {id} is {status}; the import needs its formats, and staged data."
 
 
 def _import(req: Request) -> None:
     if req.body["method"]["name"] != METHOD:
         raise MethodUnavailable(name=req.body["method"]["name"])
-    if req.body.get("stores"):
-        raise StoreUnknown
+    stores = req.body.get("stores") or req.header("X-Image-Meta-Store")
+    if stores:
+        raise StoresContradict if req.body.get("all_stores") else StoreUnknown
+    row = req.target
+    if row["status"] != STAGED or not has_formats(row):
+        raise NotStaged(id=row["id"], status=row["status"])
+    changes = _inspect_staged(req, row)
     with req.api.database.write() as connection:
-        row = reload_image(connection, req)
-        if not IMAGES.update(connection, {"id": row["id"], "status": STAGED}, add_updated_at({"status": "active"})):
-            raise NotStaged(id=row["id"], status=row["status"])
+        if not IMAGES.update(connection, {"id": row["id"], "status": STAGED}, add_updated_at(changes)):
+            raise NotStaged(id=row["id"], status=reload_image(connection, req)["status"])
+
+
+def _inspect_staged(req: Request, row: Row) -> Row:
+    """Return the changes that end an import. As in Glance, only the image's status shows that its data are refused."""
+    try:
+        return {"status": "active", "virtual_size": inspection.inspect_data(row, req.api.files.path(row["id"]))}
+    except (inspection.FormatMismatch, inspection.UnsafeData, FileNotFoundError) as error:
+        LOG.warning("The import of image %s has failed: %s", row["id"], error)
+        return {"status": "queued"} | dict.fromkeys(("size", "checksum", "os_hash_algo", "os_hash_value"))
 
 
 def _list_methods(req: Request) -> dict[str, Any]:
@@ -51,7 +73,8 @@ def _list_methods(req: Request) -> dict[str, Any]:
 _BODY = Obj(
     Field("method", Obj(Field("name", Str(1, 255), required=True), open=True), required=True),
     Field("stores", Arr(Str(1, 255), null=True)),
-    *(Field(name, Bool(strict=True, null=True)) for name in ("all_stores", "all_stores_must_succeed")),
+    *(Field(name, Bool(strict=True)) for name in ("all_stores", "all_stores_must_succeed")),
+    open=True,
 )
 OPS = (
     Op("POST", "/v2/images/{id}/import", _import, target=load_target_image, policy="modify_image", body=_BODY, ok=202,

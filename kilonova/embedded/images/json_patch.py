@@ -29,6 +29,10 @@ class PropertyNotFound(Conflict):
     code, message = "no_such_property", "Property {name} does not exist."
 
 
+class PropertyExists(Conflict):
+    code, message = "property_exists", "Property {name} exists already."
+
+
 class NotRemovable(Forbidden):
     code, message = "not_removable", "Property {name} may not be removed."
 
@@ -43,15 +47,27 @@ def apply(row: Row, media_type: str, patch: Any) -> Row:
     Raises PatchMediaTypeUnsupported, BadPatch, ReadOnly, PropertyNotFound or an attribute's validation error if any
     operation fails.
     """
+    operations = [_validate(*operation) for operation in _parse_operations(media_type, patch)]
     changes: Row = {"properties": dict(row["properties"])}
-    for operation, name, value in _parse_operations(media_type, patch):
-        if name in READ_ONLY:
-            raise ReadOnly(name=name)
+    for operation, name, value in operations:
+        if (media_type, operation) == (V20, "add") and (name in SETTABLE or name in changes["properties"]):
+            raise PropertyExists(name=name)
         if name in SETTABLE:
             _set_attribute(changes, row, operation, name, value)
         else:
             _set_property(changes["properties"], operation, name, value)
     return changes
+
+
+def _validate(operation: str, name: str, value: Any) -> tuple[str, str, Any]:
+    """Check an operation without regard to the image. Glance does so for the whole patch before it applies any."""
+    if name in READ_ONLY:
+        raise ReadOnly(name=name)
+    if name not in SETTABLE:
+        check_property(name, "" if operation == "remove" else value)
+    elif operation != "remove":
+        value = VALIDATORS[name].read(value)
+    return operation, name, value
 
 
 def _parse_operations(media_type: str, patch: Any) -> list[tuple[str, str, Any]]:
@@ -80,9 +96,11 @@ def _parse_operation(media_type: str, entry: Any) -> tuple[str, str, Any]:
 
 
 def _parse_pointer(path: Any) -> str:
-    if not isinstance(path, str) or not re.fullmatch(r"/(?:[^/~]|~[01])+", path, re.DOTALL):
+    if isinstance(path, str) and path.startswith("/locations/"):
+        return "locations"
+    if not isinstance(path, str) or not re.fullmatch(r"/|//?(?:[^/~]|~[01])+", path, re.DOTALL):
         raise BadPatch(why=f"{path!r} does not point to an attribute of the image")
-    return path[1:].replace("~1", "/").replace("~0", "~").strip()
+    return path.lstrip("/").replace("~1", "/").replace("~0", "~").strip()
 
 
 def _set_attribute(changes: Row, row: Row, operation: str, name: str, value: Any) -> None:
@@ -90,7 +108,6 @@ def _set_attribute(changes: Row, row: Row, operation: str, name: str, value: Any
         raise NotRemovable(name=name)
     if name in ("disk_format", "container_format") and row["status"] != "queued":
         raise FormatImmutable(name=name)
-    value = VALIDATORS[name].read(value)
     changes[name] = list(dict.fromkeys(value)) if name == "tags" else value
 
 
@@ -100,5 +117,4 @@ def _set_property(properties: dict[str, str], operation: str, name: str, value: 
     if operation == "remove":
         del properties[name]
     else:
-        check_property(name, value)
         properties[name] = value

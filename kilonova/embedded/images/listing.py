@@ -13,17 +13,14 @@ from kilonova.embedded.images.search import OwnerFilter, Search, Source, fetch_p
 from kilonova.sql.connection import Connection
 
 _DEFAULT_LIMIT, _MAX_LIMIT = 25, 1000
-_SORTABLE = (
-    "name", "status", "visibility", "owner", "container_format", "disk_format", "size", "min_disk", "min_ram", "id",
-    "created_at", "updated_at",
-)  # fmt: skip
+_SORTABLE = ("name", "status", "container_format", "disk_format", "size", "id", "created_at", "updated_at")
 _STATUSES = ("accepted", "pending", "rejected")
 
 
 def list_images(req: Request) -> dict[str, Any]:
     """List one page of the images that are visible to the caller and match the query."""
     query = req.query
-    limit, visibility = _parse_limit(query), _parse_choice(query, "visibility", (*VISIBILITIES, "all"))
+    limit, visibility = _parse_limit(query), _parse_choice(query, "visibility", (*VISIBILITIES, "all", ""))
     status = _parse_choice(query, "member_status", (*_STATUSES, "all")) or "accepted"
     with req.api.database.read() as connection:
         rows = fetch_page(
@@ -33,19 +30,19 @@ def list_images(req: Request) -> dict[str, Any]:
                 sources=_select_sources(req, visibility),
                 conditions=parse_conditions(query),
                 order=_parse_order(query),
-                limit=limit + 1,
+                limit=limit,
                 member_statuses=_STATUSES if status == "all" else (status,),
                 marker=_find_marker(connection, req),
             ),
         )
     link_params = [(name, value) for name, values in query.items() if name != "marker" for value in values]
     response = {
-        "images": [render_image(req, row) for row in rows[:limit]],
+        "images": [render_image(req, row) for row in rows],
         "first": _build_link(link_params),
         "schema": "/v2/schemas/images",
     }
-    if limit and len(rows) > limit:
-        response["next"] = _build_link([*link_params, ("marker", rows[limit - 1]["id"])])
+    if limit and len(rows) == limit:  # as in Glance, each full page has a link
+        response["next"] = _build_link([*link_params, ("marker", rows[-1]["id"])])
     return response
 
 

@@ -9,6 +9,7 @@ from kilonova.core.errors import Forbidden, NotFound
 from kilonova.embedded.database_access import Row, paginate
 from kilonova.embedded.images.records import (
     MAX_MEMBERS,
+    TEXT_PATTERN,
     LimitExceeded,
     Op,
     Request,
@@ -45,8 +46,23 @@ def _build_key(req: Request) -> Row:
 
 def _get_member_target(req: Request) -> Row:
     """Return the policy target of a membership: the member project, which alone may accept or reject the image."""
-    load_target_image(req)
-    return {"project_id": req.path["member"]}
+    _check_member(req, image := load_target_image(req))
+    return image | {"project_id": req.path["member"]}
+
+
+def _load_image_of_member(req: Request) -> Row:
+    _check_member(req, image := load_target_image(req))
+    return image
+
+
+def _check_member(req: Request, image: Row) -> None:
+    """Raise NotShared, or MemberNotFound unless the request's member exists and the caller may see it."""
+    if image["visibility"] != "shared":
+        raise NotShared
+    with req.api.database.read() as connection:
+        exists = MEMBERS.any(connection, _build_key(req))
+    if not exists or not (owns(req.ctx, image) or req.path["member"] == req.ctx.project_id):
+        raise MemberNotFound(member=req.path["member"], image=req.path["id"])
 
 
 def _list(req: Request) -> dict[str, Any]:
@@ -62,7 +78,8 @@ def _list(req: Request) -> dict[str, Any]:
 
 
 def _show(req: Request) -> dict[str, Any]:
-    members = [row for row in _list(req)["members"] if row["member_id"] == req.path["member"]]
+    listed = _list(req)["members"] if req.target["visibility"] == "shared" else ()
+    members = [row for row in listed if row["member_id"] == req.path["member"]]
     if not members:
         raise MemberNotFound(member=req.path["member"], image=req.path["id"])
     member: dict[str, Any] = members[0]
@@ -109,9 +126,9 @@ _PATH = "/v2/images/{id}/members"
 OPS = (
     Op("GET", _PATH, _list, target=load_target_image, policy="get_members"),
     Op("POST", _PATH, _add, target=load_target_image, policy="add_member",
-       body=Obj(Field("member", Str(1, 255), required=True)), errors=(409,)),
+       body=Obj(Field("member", Str(1, 255, pattern=TEXT_PATTERN), required=True), open=True), errors=(409,)),
     Op("GET", f"{_PATH}/{{member}}", _show, target=load_target_image, policy="get_member"),
     Op("PUT", f"{_PATH}/{{member}}", _update, target=_get_member_target, policy="modify_member", body=Obj(
         Field("status", Enum("pending", "accepted", "rejected"), required=True), open=True)),
-    Op("DELETE", f"{_PATH}/{{member}}", _remove, target=load_target_image, policy="delete_member", ok=204),
+    Op("DELETE", f"{_PATH}/{{member}}", _remove, target=_load_image_of_member, policy="delete_member", ok=204),
 )  # fmt: skip

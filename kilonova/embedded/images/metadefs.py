@@ -9,8 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from kilonova.core.errors import NotFound
+from kilonova.embedded.database_access import paginate
+from kilonova.embedded.images.filters import BadQuery, parse_uint
 from kilonova.embedded.images.records import Op, Request
 from kilonova.http.fields import Query
 
@@ -111,17 +114,23 @@ def _render(namespace: Namespace) -> dict[str, Any]:
 
 
 def _list(req: Request) -> dict[str, Any]:
-    """List all metadefs namespaces on one page, optionally filtered by `resource_types`."""
+    """List the metadefs namespaces, optionally filtered by `resource_types` and `visibility`."""
+    query = {name: values[-1] for name, values in req.query.items()}
     resource_types = {name for value in req.query.get("resource_types", ()) for name in value.split(",")}
-    order = req.query.get("sort_dir", ["asc"])[-1]
     rows = [
-        _render(namespace) for namespace in NAMESPACES if not resource_types or resource_types & namespace.types.keys()
+        _render(namespace)
+        for namespace in (NAMESPACES if query.get("visibility", "public") == "public" else ())
+        if not resource_types or resource_types & namespace.types.keys()
     ]
-    return {
-        "namespaces": rows[::-1] if order == "desc" else rows,
-        "first": PATH,
-        "schema": "/v2/schemas/metadefs/namespaces",
-    }
+    key, direction = query.get("sort_key", "created_at"), query.get("sort_dir", "asc")
+    if key not in ("namespace", "created_at", "updated_at") or direction not in ("asc", "desc"):
+        raise BadQuery(name="sort", value=f"{key}:{direction}")
+    rows = sorted(rows, key=lambda row: row["namespace"]) if key == "namespace" else rows
+    limit = parse_uint("limit", query["limit"]) if "limit" in query else None
+    ordered = rows[::-1] if direction == "desc" else rows
+    page, more = paginate(ordered, sort=(), limit=limit, marker=query.get("marker"), key="namespace")
+    links = {"next": f"{PATH}?{urlencode(query | {'marker': page[-1]['namespace']})}"} if more and page else {}
+    return {"namespaces": page, "first": PATH, "schema": "/v2/schemas/metadefs/namespaces"} | links
 
 
 def _show(req: Request) -> dict[str, Any]:

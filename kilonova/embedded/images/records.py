@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -20,6 +21,9 @@ from kilonova.http.views import Getter, View
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
+STAGED = "uploading"
+"""The status of an image whose data is complete, and waits for the import request."""
+_RESERVED = ("location", "deleted", "deleted_at")
 VISIBILITIES = ("public", "private", "shared", "community")
 DISK_FORMATS = (None, "ami", "ari", "aki", "vhd", "vhdx", "vmdk", "raw", "qcow2", "vdi", "iso", "ploop")
 CONTAINER_FORMATS = (None, "ami", "ari", "aki", "bare", "ovf", "ova", "docker", "compressed")
@@ -29,11 +33,18 @@ MAX_PROPERTY_TEXT = 65536
 """Maximum total characters in the names and values of an image's custom properties, which every list reads."""
 
 _SIZE = Int(0, 2147483647, strict=True)
-_NO_NULL = r"^[^\x00]*$"
+TEXT_PATTERN = r"^[\x01-\uffff]*$"
+"""Glance's tables hold no characters of four bytes, such as emoji."""
+_ID = Str(pattern=r"^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$", format="uuid")
 
 
 def _build_time_getter(name: str) -> Getter:
     return lambda row, req: clock.iso_z(row[name])
+
+
+def _build_hash_getter(name: str) -> Getter:
+    """Return a getter for a checksum, which staged data have only after their import."""
+    return lambda row, req: None if row["status"] == STAGED else row[name]
 
 
 def _build_path_getter(end: str) -> Getter:
@@ -43,34 +54,38 @@ def _build_path_getter(end: str) -> Getter:
 
 ATTRIBUTES = (
     Attribute("id"),
-    Attribute("name", Str(max=255, pattern=_NO_NULL, null=True)),
+    Attribute("name", Str(max=255, pattern=TEXT_PATTERN, null=True)),
     Attribute("status"),
     Attribute("visibility", Enum(*VISIBILITIES), "shared"),
-    Attribute("owner", Str(1, 255, pattern=_NO_NULL, null=True)),
+    Attribute("owner", Str(max=255, pattern=TEXT_PATTERN, null=True)),
     Attribute("size"),
     Attribute("virtual_size"),
     Attribute("min_disk", _SIZE, 0),
     Attribute("min_ram", _SIZE, 0),
     Attribute("disk_format", Enum(*DISK_FORMATS)),
     Attribute("container_format", Enum(*CONTAINER_FORMATS)),
-    Attribute("checksum"),
-    Attribute("os_hash_algo"),
-    Attribute("os_hash_value"),
+    *(Attribute(name, get=_build_hash_getter(name)) for name in ("checksum", "os_hash_algo", "os_hash_value")),
     Attribute("os_hidden", Bool(strict=True), False),
     Attribute("protected", Bool(strict=True), False),
-    Attribute("tags", Arr(Str(max=255, pattern=_NO_NULL)), []),
+    Attribute("tags", Arr(Str(max=255, pattern=TEXT_PATTERN)), []),
     Attribute("created_at", get=_build_time_getter("created_at")),
     Attribute("updated_at", get=_build_time_getter("updated_at")),
     Attribute("self", column="", get=_build_path_getter("")),
     Attribute("file", column="", get=_build_path_getter("/file")),
     Attribute("schema", column="", default="/v2/schemas/image"),
-    *(Attribute(name, column="", at={}) for name in ("direct_url", "locations", "stores")),
+    *(Attribute(name, column="", at={}) for name in ("direct_url", "locations", "stores", *_RESERVED)),
 )
 """The standard attributes of an image. Clients may also set custom properties with string values."""
 SETTABLE = {attribute.name: attribute.type for attribute in ATTRIBUTES if attribute.type is not None}
 READ_ONLY = tuple(attribute.name for attribute in ATTRIBUTES if attribute.type is None)
 DEFAULTS: Row = {attribute.stored: attribute.default for attribute in ATTRIBUTES if attribute.stored}
-CREATE = Obj(Field("id", Str(format="uuid")), *(Field(name, kind) for name, kind in SETTABLE.items()), open=True)
+_STATUSES = ("queued", "saving", "active", "killed", "deleted", STAGED, "importing", "pending_delete", "deactivated")
+_CHECKED = (
+    Field("status", Enum(*_STATUSES)),
+    *(Field(n, Int(strict=True, null=True)) for n in ("size", "virtual_size")),
+)
+"""Read-only attributes for which an impossible value gets 400, and not 403."""
+CREATE = Obj(Field("id", _ID), *_CHECKED, *(Field(name, kind) for name, kind in SETTABLE.items()), open=True)
 VIEW = View("image", *(attribute.to_output() for attribute in ATTRIBUTES))
 
 
@@ -92,7 +107,7 @@ class Protected(Forbidden):
 
 class BadProperty(Invalid):
     code = "bad_property"
-    message = "Property {name!r} must have a name of 1 to 255 characters and text without null characters as its value."
+    message = "Property {name!r} must have a name of up to 255 characters, a text as its value, and no null or emoji."
 
 
 class LimitExceeded(KilonovaError):
@@ -155,11 +170,11 @@ def reload_image(connection: Connection, req: Request) -> Row:
     return row
 
 
-def check_allowed(req: Request, changes: Mapping[str, Any], row: Mapping[str, Any]) -> None:
+def check_allowed(req: Request, changes: Mapping[str, Any]) -> None:
     """Reject changes that only administrators may make: making an image public or changing its owner."""
-    if changes.get("visibility") == "public" and row.get("visibility") != "public":
+    if changes.get("visibility") == "public":
         req.authorize("publicize_image")
-    if not is_admin(req.ctx) and "owner" in changes and changes["owner"] != row.get("owner", req.ctx.project_id):
+    if not is_admin(req.ctx) and "owner" in changes and changes["owner"] != req.ctx.project_id:
         raise OwnerChangeForbidden(what="give away")
 
 
@@ -180,7 +195,7 @@ def check_property(name: str, value: Any) -> None:
     """Raise ReadOnly for a property name that Glance reserves, or BadProperty for an invalid property."""
     if name.startswith("os_glance"):
         raise ReadOnly(name=name)
-    if not 0 < len(name) <= 255 or not isinstance(value, str) or "\0" in name + value:
+    if len(name) > 255 or not isinstance(value, str) or not re.match(TEXT_PATTERN, name + value):
         raise BadProperty(name=name)
 
 

@@ -6,13 +6,14 @@ quota together.
 
 from __future__ import annotations
 
-from kilonova.core.errors import Conflict, Gone, Invalid, KilonovaError
-from kilonova.disk_images import checks
+from functools import partial
+
+from kilonova.core.errors import Conflict, Gone, Invalid
 from kilonova.embedded.database_access import Row, transact
-from kilonova.embedded.images import quotas
-from kilonova.embedded.images.file_store import ReceivedFile, Source
+from kilonova.embedded.images import inspection, quotas
+from kilonova.embedded.images.file_store import Source
 from kilonova.embedded.images.quotas import Quota
-from kilonova.embedded.images.records import ImageContext, ImageNotFound, add_updated_at
+from kilonova.embedded.images.records import STAGED, ImageContext, ImageNotFound, add_updated_at
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.sql.connection import Connection
 
@@ -21,9 +22,6 @@ _CLAIM = 4 * 1024 * 1024
 
 Every upload also checks at this interval that its image still exists.
 """
-STAGED = "uploading"
-"""The status of an image whose data is complete, and waits for the import request."""
-_WITHOUT_SIGNATURE = ("ami", "aki", "ari", "ploop")
 
 
 class NotQueued(Conflict):
@@ -38,13 +36,13 @@ class Truncated(Invalid):
     code, message = "truncated", "Of {expected} bytes only {size} arrived."
 
 
-class FormatMismatch(KilonovaError):
-    status, code = 415, "format_mismatch"
-    message = "The disk_format of the image is {declared}, but its data are {found}."
-
-
 class DeletedDuringUpload(Gone):
     code, message = "deleted_meanwhile", "Image {id} was deleted while its data arrived."
+
+
+def has_formats(row: Row) -> bool:
+    """Return whether an image has the formats that it needs to become active."""
+    return row["disk_format"] is not None and row["container_format"] is not None
 
 
 class Upload:
@@ -59,18 +57,18 @@ class Upload:
         self._api, self._quota, self._id, self._source = api, quota, image_id, source
         self._bytes_read = self._claimed = 0
 
-    def begin(self) -> Row:
+    def begin(self, status: str) -> Row:
         """Set the image to `saving`, claim quota for its size if known, and return its row.
 
-        Raises ImageNotFound, FormatsMissing, NotQueued or OverLimit.
+        status: the image's status after the upload. Raises ImageNotFound, FormatsMissing, NotQueued or OverLimit.
         """
-        return transact(self._api.database, self._begin)
+        return transact(self._api.database, partial(self._begin, status))
 
-    def _begin(self, connection: Connection) -> Row:
+    def _begin(self, status: str, connection: Connection) -> Row:
         row = IMAGES.get(connection, self._id)
         if row is None:
             raise ImageNotFound(id=self._id)
-        if row["disk_format"] is None or row["container_format"] is None:
+        if status != STAGED and row["status"] == "queued" and not has_formats(row):
             raise FormatsMissing
         size = self.expected or 0
         if row["status"] == "queued":
@@ -110,13 +108,15 @@ def store_image_data(
 ) -> None:
     """Store the data of a `saving` image and set it to `status`; on failure, reset it to `queued`.
 
-    Raises Truncated, FormatMismatch, DeletedDuringUpload, StorageFull, or any error from reading `source`.
+    Raises Truncated, the errors of `inspection`, DeletedDuringUpload, StorageFull, or any error of `source`.
     """
     image_id = row["id"]
     try:
         stored = api.files.receive(image_id, source)
         try:
-            _check(row, stored, expected)
+            if expected not in (None, stored.size):
+                raise Truncated(expected=expected, size=stored.size)
+            virtual_size = None if status == STAGED else inspection.inspect_data(row, stored.part)
         except BaseException:
             api.files.discard(stored)
             raise
@@ -135,7 +135,7 @@ def store_image_data(
             "checksum": stored.md5,
             "os_hash_algo": "sha512",
             "os_hash_value": stored.sha512,
-            "virtual_size": _get_virtual_size(row["disk_format"], stored.head, stored.size),
+            "virtual_size": virtual_size,
         }
     )
     with api.database.write() as connection:
@@ -143,24 +143,3 @@ def store_image_data(
     if not done:
         api.files.remove(image_id)
         raise DeletedDuringUpload(id=image_id)
-
-
-def _check(row: Row, stored: ReceivedFile, expected: int | None) -> None:
-    """Raise Truncated or FormatMismatch unless the upload has the expected size and declared disk format.
-
-    As in Glance, a raw image may hold anything, and the content of a container is not inspected.
-    """
-    if expected is not None and stored.size != expected:
-        raise Truncated(expected=expected, size=stored.size)
-    declared = row["disk_format"]
-    if row["container_format"] == "bare" and declared != "raw":
-        detected = checks.detect_format(stored.part)
-        if detected != ("raw" if declared in _WITHOUT_SIGNATURE else declared):
-            raise FormatMismatch(declared=declared, found=detected)
-
-
-def _get_virtual_size(disk_format: str, head: bytes, size: int) -> int | None:
-    """Return the image's virtual disk size, or None if unknown. A qcow2 header has it in bytes 24 to 31."""
-    if disk_format == "qcow2" and head[:4] == b"QFI\xfb" and len(head) >= 32:
-        return int.from_bytes(head[24:32]) & (2**63 - 1)
-    return size if disk_format in ("raw", "iso") else None

@@ -1,14 +1,10 @@
-"""Cinder's API conventions, shared by all volume resources: request bodies, metadata and list filters."""
+"""Cinder's API conventions, shared by all volume resources: request bodies, metadata and attributes."""
 
 from __future__ import annotations
 
-import ast
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any, Protocol
-
-import sqlalchemy as sa
 
 from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
@@ -16,25 +12,28 @@ from kilonova.core.context import Context
 from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event, Notifier
-from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, condition, match_columns
-from kilonova.embedded.resource import lists
-from kilonova.embedded.resource.definition import Attribute, Caller, Conventions, Page, Resource, Search, When
+from kilonova.embedded.resource import crud, handlers, lists
+from kilonova.embedded.resource.definition import Attribute, Caller, Handler, Resource, When, get_caller
 from kilonova.embedded.volumes.backend import Backend
 from kilonova.embedded.volumes.errors import InvalidInput, TooManyEntries
 from kilonova.http import operation
-from kilonova.http.fields import Converted, Map, Query, Str
+from kilonova.http.fields import FALSE_WORDS, TRUE_WORDS, Converted, Int, Map, Raw, Str
 from kilonova.http.views import Getter
 from kilonova.sql.engine import Database
-from kilonova.sql.json_search import object_contains
-from kilonova.sql.paging import Keys
 
-TEXT = Str(0, 255, pattern=r"^[^\x00]*$", null=True)
-_STRIPPED = Converted(TEXT, str.strip)
-NAME = Str(1, 255, pattern=r"^[^\x00]*$")
-ENTRIES = Map(r"^[a-zA-Z0-9_:. /-]{1,255}$", Str(0, 255, pattern=r"^[^\x00]*$"))
-"""Metadata and extra specs: a map of strings."""
+_NO_NULL = r"^[^\x00]*$"
+_TRUE, _FALSE = ("1", "t", "true", "on", "y", "yes"), ("0", "f", "false", "off", "n", "no")
+_FLAG_VALUES = [True, *TRUE_WORDS, "y", "t", False, *FALSE_WORDS, "n", "f"]
+
+TEXT = Str(0, 255, pattern=_NO_NULL, null=True)
+NAME = Str(1, 255, pattern=_NO_NULL)
+FLAG = Converted(Raw({"type": ["boolean", "string"], "enum": _FLAG_VALUES}), lambda value: str(value).lower() in _TRUE)
+SIZE = Converted(Raw({**Int(1, 2**31 - 1).schema(None), "pattern": "^[0-9]+$"}), int)
+ENTRIES = Map(r"^[a-zA-Z0-9_:. /-]{1,255}$", Str(0, 255, pattern=_NO_NULL))
+"""Metadata: a map of strings."""
 MAX_ENTRIES = 256
 """Maximum entries in a metadata map (Cinder has no limit). It must hold the 128 properties that an image may have."""
+_MAX_ENTRY_TEXT = MAX_ENTRIES * 510
 
 
 class Compute(Notifier, Protocol):
@@ -65,7 +64,7 @@ class VolumeContext:
     swap: asks the compute service to copy a server's attached volume to a new volume.
     get_attachment_id: returns the id of the attachment that a server uses for a volume.
     list_zones: returns compute's availability zones, which the backend serves besides its own.
-    image_service: the target of volume uploads; None if volumes are simulated and have no data.
+    image_service: finds images by name, and gets the images of volumes.
     """
 
     database: Database
@@ -84,15 +83,24 @@ Request = operation.Request[VolumeContext, Any]
 
 
 def check_entry_limit(entries: dict[str, str], what: str = "Metadata") -> dict[str, str]:
-    """Return a metadata map unchanged, or raise TooManyEntries if it exceeds the entry limit."""
+    """Return a metadata map unchanged, or raise TooManyEntries or InvalidInput if it is too large."""
     if len(entries) > MAX_ENTRIES:
         raise TooManyEntries(what=what, limit=MAX_ENTRIES)
+    if sum(len(key) + len(value) for key, value in entries.items()) > _MAX_ENTRY_TEXT:
+        raise InvalidInput(f"{what} may have {_MAX_ENTRY_TEXT} characters at most.")
     return entries
 
 
 def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
-    """Convert an already validated request body to column values. Raises TooManyEntries for large metadata."""
-    values = {resource.named[name].stored or name: value for name, value in body.items()}
+    """Convert an already validated request body to column values. Raises TooManyEntries or InvalidInput.
+
+    `name` and `description` take precedence over `display_name` and `display_description`.
+    """
+    names = sorted(body, key=lambda name: not name.startswith("display_"))
+    values = {resource.named[name].stored or name: body[name] for name in names}
+    for name in ("name", "description"):
+        if len(values.get(name) or "") > 255:
+            raise InvalidInput(f"The {name} has more than 255 characters.")
     if "metadata" in values:
         if values["metadata"] is None and when == "update":
             raise InvalidInput("Invalid input for field/attribute metadata. Value: None. It must be a map.")
@@ -100,96 +108,16 @@ def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row
     return values
 
 
-# -- lists -------------------------------------------------------------------------------------------------------
-
-LIST: dict[str, Any] = {"query": Query(open=True), "flags": {"with_count": "3.45"}}
-"""Query and flags of the operations that list resources."""
-_NOT_FILTERS = frozenset(("metadata", "limit", "marker", "offset", "sort", "sort_key", "sort_dir", "all_tenants"))
-_SORTABLE = frozenset(("id", "name", "size", "status", "created_at", "updated_at", "availability_zone", "bootable"))
-
-
-def lists_all_projects(req: Request, caller: Caller) -> bool:
-    """Return whether an administrator asks for the resources of all projects."""
-    return caller.privileged and lists.get_query_value(req, "all_tenants", "0").lower() in ("1", "true", "yes", "on")
+def parse_flag(name: str, text: str) -> bool:
+    """Parse a boolean of a query. Raises InvalidInput."""
+    if text.lower() not in (*_TRUE, *_FALSE):
+        raise InvalidInput(f"The value '{text}' of {name} is not a boolean.")
+    return text.lower() in _TRUE
 
 
-def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Build the search for a list request: every column is a filter, and unknown parameters are ignored.
-
-    With `all_tenants`, administrators list all projects. Raises InvalidInput or BadFilter.
-    """
-    everywhere = lists_all_projects(req, caller)
-    ignored = _NOT_FILTERS | resource.filters.keys() | (set() if everywhere else {"project_id"})
-    filters = {name: values for name, values in req.query.items() if name not in ignored}
-    conditions = match_columns(resource.rows.parse_filters(filters))
-    for name, parse in resource.filters.items():
-        conditions &= parse(req.query[name]) if name in req.query else EVERYTHING
-    if "metadata" in req.query.keys() & resource.columns:
-        conditions &= _filter_by_metadata(req, resource)
-    _refuse_unsupported_filters(req)
-    return Search(conditions, everywhere=everywhere, counted=_is_counted(req), **parse_paging(req, resource))
-
-
-def _refuse_unsupported_filters(req: Request) -> None:
-    """Raise InvalidInput for filters that Cinder applies only for administrators, and refuses for others."""
-    if names := sorted(name for name in req.query if name.endswith("~") or name == "glance_metadata"):
-        raise InvalidInput(f"Invalid filters {','.join(names)} are found in query options.")
-
-
-def parse_paging(req: Request, resource: Resource) -> dict[str, Any]:
-    """Parse a list request's sort and pagination parameters into `Search` arguments. Raises InvalidInput."""
-    size, skip = (lists.parse_query_int(req, name, InvalidInput) for name in ("limit", "offset"))
-    return {
-        "order": _parse_order(req, resource),
-        "size": lists.MAX_PAGE if size is None else min(size, lists.MAX_PAGE),
-        "skip": skip or 0,
-        "marker": lists.get_query_value(req, "marker") or None,
-    }
-
-
-def _parse_order(req: Request, resource: Resource) -> Keys:
-    words = [part.partition(":") for part in lists.get_query_value(req, "sort").split(",") if part]
-    order = [(key.strip(), direction.strip() or "desc") for key, _, direction in words]
-    if not order and lists.get_query_value(req, "sort_key"):
-        order = [(lists.get_query_value(req, "sort_key"), lists.get_query_value(req, "sort_dir", "desc"))]
-    renamed = [("name" if key == "display_name" else key, direction) for key, direction in order]
-    for key, direction in renamed:
-        if key not in _SORTABLE & resource.columns or direction not in ("asc", "desc"):
-            raise InvalidInput(f"Lists cannot be sorted by {key}:{direction}.")
-    return [(key, direction == "desc") for key, direction in renamed] or [("created_at", True)]
-
-
-def _filter_by_metadata(req: Request, resource: Resource) -> Conditions:
-    """Parse the `metadata` filter, a Python dict literal, into conditions that require all of its entries."""
-    try:
-        requested = ast.literal_eval(lists.get_query_value(req, "metadata"))
-    except (ValueError, SyntaxError, MemoryError, RecursionError):
-        requested = None
-    if not isinstance(requested, dict):
-        raise InvalidInput("The filter metadata must be a map, such as {'key': 'value'}.")
-    if len(requested) > MAX_ENTRIES:
-        return condition("test", sa.false())
-    column = resource.rows.table.c.metadata
-    terms = tuple(_has_entry(column, index) for index in range(len(requested)))
-    keys = {f"key_{index}": str(key) for index, key in enumerate(requested)}
-    return Conditions(terms, keys | {f"entry_{index}": str(value) for index, value in enumerate(requested.values())})
-
-
-@lru_cache(2 * MAX_ENTRIES)
-def _has_entry(column: sa.Column[Any], index: int) -> Term:
-    key, value = (sa.bindparam(f"{name}_{index}", type_=sa.String) for name in ("key", "entry"))
-    return Term("test", object_contains(column, key, value))
-
-
-def _is_counted(req: Request) -> bool:
-    return lists.get_query_value(req, "with_count").lower() == "true" and req.flag("with_count")
-
-
-def render_page(req: Request, resource: Resource, documents: list[Row], result: Page) -> Row:
-    """Return the response body for a list page, with the next link and, if requested, the total `count`."""
-    return lists.render_page(req, resource, documents, result) | (
-        {} if result.count is None else {"count": result.count}
-    )
+def parse_query_flag(req: Request, name: str) -> bool:
+    """Parse a boolean query parameter, which is false if it is absent. Raises InvalidInput."""
+    return parse_flag(name, lists.get_query_value(req, name, "false"))
 
 
 # -- the declarations' common parts ------------------------------------------------------------------------------
@@ -204,25 +132,43 @@ def build_links_getter(kind: str) -> Getter:
     """Return a getter for a resource's `self` and `bookmark` links; `kind` is its collection in the URL."""
 
     def get(row: Row, req: Request) -> list[dict[str, str]]:
-        path = f"{to_url_segment(row['project_id'])}/{kind}/{row['id']}"
+        project = f"{to_url_segment(req.path['_project'])}/" if "_project" in req.path else ""
+        path = f"{project}{kind}/{row['id']}"
         addresses = {"self": f"{req.base_url}/v3/{path}", "bookmark": f"{req.base_url}/{path}"}
         return [{"rel": rel, "href": address} for rel, address in addresses.items()]
 
     return get
 
 
-CONVENTIONS = Conventions(parse_body, build_search, render_page)
 HIDDEN: Mapping[str, str] = {}
 """The `at` value of a write-only attribute, which no response shows."""
-NOT_IN_CREATE = {"show": "3.0"}
-"""The `at` value of an attribute that is omitted from create responses."""
-COMMON = (
-    Attribute("id"),
-    Attribute("name", _STRIPPED),
-    Attribute("display_name", _STRIPPED, column="name", at=HIDDEN),
-    Attribute("description", _STRIPPED),
-    Attribute("display_description", _STRIPPED, column="description", at=HIDDEN),
-    Attribute("created_at", get=build_time_getter("created_at")),
-    Attribute("updated_at", get=build_time_getter("updated_at")),
-)
-"""Attributes of volumes and snapshots."""
+ONLY_IN_SHOW = {"show": "3.0"}
+"""The `at` value of an attribute that the responses to creation and update omit."""
+
+
+def build_common_attributes(name: Str, description: Str) -> tuple[Attribute, ...]:
+    """Return the attributes that volumes and snapshots share. White space around their texts is removed."""
+    return (
+        Attribute("id"),
+        Attribute("name", Converted(name, str.strip)),
+        Attribute("display_name", Converted(name, str.strip), column="name", at=HIDDEN),
+        Attribute("description", Converted(description, str.strip)),
+        Attribute("created_at", get=build_time_getter("created_at")),
+        Attribute("updated_at", get=build_time_getter("updated_at")),
+    )
+
+
+def check_visible(req: Request, resource: Resource) -> None:
+    """Raise the resource's NotFound error unless the caller sees the one in the request's path."""
+    with req.api.database.read() as c:
+        crud.fetch(c, get_caller(req), resource, req.path["id"])
+
+
+def build_update_handler(resource: Resource) -> Handler:
+    """Return a handler that updates a resource, and responds without the attributes of Cinder's extensions."""
+
+    def handler(req: Request) -> Row:
+        row = crud.update(get_caller(req), resource, req.path["id"], req.body[resource.name])
+        return handlers.render_one(req, resource, row, "update")
+
+    return handler

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
 from kilonova.embedded import error_formats
 from kilonova.embedded.database_access import Row, open_tables
@@ -16,6 +17,7 @@ from kilonova.embedded.volumes import (
     actions,
     attachments,
     create,
+    legacy_attachments,
     pool_migration,
     quotas,
     reimage,
@@ -27,7 +29,7 @@ from kilonova.embedded.volumes import (
     volume_types,
     volumes,
 )
-from kilonova.embedded.volumes.api_conventions import Compute, Images, Op, Request, VolumeContext
+from kilonova.embedded.volumes.api_conventions import Compute, Images, Op, Request, VolumeContext, check_visible
 from kilonova.embedded.volumes.backend import SimulatedBackend
 from kilonova.embedded.volumes.background_jobs import JobRunner
 from kilonova.embedded.volumes.errors import InvalidInput, NotServed
@@ -47,17 +49,30 @@ VERSIONS = Versions(
     "volume",
     {
         "3.0": "The first version.",
+        "3.1": "An image of a volume gets a visibility and can be protected.",
+        "3.2": "The filter bootable takes only booleans.",
         "3.12": "The summary of volumes.",
         "3.13": "Volumes show group_id.",
         "3.14": "Snapshots show group_snapshot_id.",
+        "3.15": "The metadata of volumes have entity tags.",
+        "3.16": "A migration takes the member cluster, which must be null.",
         "3.21": "Volumes show provider_id to administrators.",
+        "3.22": "Snapshots are filtered by metadata.",
+        "3.23": "Administrators delete volumes with force.",
         "3.27": "Attachments.",
+        "3.28": "Pools are filtered by name.",
+        "3.30": "Snapshots are sorted by name.",
+        "3.31": "A filter that the user may not use is refused.",
         "3.36": "The summary has the volumes' metadata.",
+        "3.39": "Administrators see the limits of other projects.",
         "3.41": "Snapshots show user_id.",
         "3.42": "Volumes that are in use can be extended.",
         "3.44": "Attachments are completed.",
         "3.45": "with_count adds the number of all matches to a list.",
+        "3.46": "A volume is created from the image of a volume-backed server.",
         "3.48": "Volumes show shared_targets and service_uuid.",
+        "3.52": "Volume types are filtered by extra specs.",
+        "3.53": "Unknown members of a new volume are refused, and so is an empty update.",
         "3.54": "An attachment is made with a mode.",
         "3.61": "Volumes show cluster_name to administrators.",
         "3.63": "Volumes show volume_type_id.",
@@ -161,8 +176,9 @@ def _list_services(req: Request) -> Row:
         }
         for binary, host in known
     ]
-    filters = {name: req.query[name][-1] for name in ("binary", "host") if name in req.query}
-    return {"services": [row for row in rows if all(row[name] == value for name, value in filters.items())]}
+    for name in req.query.keys() & {"binary", "host"}:  # a host also stands for its backends
+        rows = [row for row in rows if req.query[name][-1] in (row[name], str(row[name]).partition("@")[0])]
+    return {"services": rows}
 
 
 def _list_extensions(req: Request) -> Row:
@@ -185,17 +201,31 @@ _DOCUMENTS: tuple[Op, ...] = (
 # -- the application -----------------------------------------------------------------------------------------------
 
 
-def _check_url_project(req: Request) -> None:
-    """Raise InvalidInput unless the project id in the URL is the token's, regardless of the caller's roles."""
+def _hide_foreign(op: Op) -> Op:
+    """Make an operation answer 404, and not 403, to a caller who may neither perform it nor see its resource."""
+    resources = (volumes.VOLUME, snapshots.SNAPSHOT, attachments.ATTACHMENT)
+    resource = next((resource for resource in resources if op.path.startswith(f"/{resource.plural}/{{id}}")), None)
+    if resource is None or (rule := op.policy) is None:
+        return op
+    return replace(op, target=lambda req: None if req.allowed(rule) else check_visible(req, resource))
+
+
+def _check_url_project(op: Op, req: Request) -> Any:
+    """Raise InvalidInput unless the project id in the URL is the token's, regardless of the caller's roles.
+
+    Returns the target of the operation `op`, if it has one.
+    """
     if req.path["_project"] != (req.ctx.project_id or ""):
         raise InvalidInput("Malformed request url: the project in the URL is not the token's.")
+    return op.target(req) if op.target else None
 
 
 def _add_project_paths(ops: Iterable[Op]) -> tuple[Op, ...]:
     """Return the operations plus a copy of each with a project id in its URL path."""
     rows = tuple(ops)
     inside = (
-        replace(op, path="/v3/{_project}" + op.path.removeprefix("/v3"), target=_check_url_project) for op in rows
+        replace(op, path="/v3/{_project}" + op.path.removeprefix("/v3"), target=partial(_check_url_project, op))
+        for op in rows
     )
     return (*rows, *inside)
 
@@ -204,6 +234,7 @@ _API_MODULES = (
     volumes,
     create,
     actions,
+    legacy_attachments,
     reimage,
     upload_to_image,
     attachments,
@@ -217,7 +248,7 @@ _API_MODULES = (
 OPS: tuple[Op, ...] = (
     *(Op("GET", path, _list_versions, ok=300, auth=False) for path in ("", "/")),
     *(Op("GET", path, _list_versions, auth=False) for path in ("/v3", "/v3/")),
-    *_add_project_paths(replace(op, path="/v3" + op.path) for part in _API_MODULES for op in part.OPS),
+    *_add_project_paths(replace(_hide_foreign(op), path="/v3" + op.path) for part in _API_MODULES for op in part.OPS),
     *_add_project_paths(_DOCUMENTS),
 )
 _LISTED = {op.path for op in _DOCUMENTS}
@@ -244,12 +275,14 @@ def make_app(
     compute: Compute | None = None,
     auth_uri: str = "",
     files: FileBackend | None = None,
+    image_service: ImageService | None = None,
 ) -> AppWithEvents:
     """Set up the volume service's tables, default types and quota usage, and return its WSGI application.
 
     images: looks up an image as the caller.
     compute: receives events once the application is started; None if no servers can use the volumes.
     files: the backend that stores volume data; None for simulated volumes without data.
+    image_service: finds images by name, and gets the images of volumes.
     """
     open_tables(database, METADATA, "volumes")
     quotas.LIMITS.correct_usage(database)
@@ -271,7 +304,7 @@ def make_app(
                 get_attachment_id=(lambda _server, _volume: None) if compute is None else compute.get_attachment_id,
                 list_zones=lambda: [] if compute is None else compute.list_zones(),
                 backend=backend,
-                image_service=files.images if files else None,
+                image_service=image_service,
             ),
             error_format=error_formats.VOLUMES,
             versions=VERSIONS,

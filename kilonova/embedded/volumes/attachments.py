@@ -10,34 +10,38 @@ from typing import Any
 
 from kilonova.core import clock
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
-from kilonova.embedded.volumes.api_conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
+from kilonova.embedded.volumes.api_conventions import HIDDEN, TEXT, Op, Request
 from kilonova.embedded.volumes.backend import CREATING, REIMAGING, UPLOADING, has_job
 from kilonova.embedded.volumes.errors import (
     AttachmentConflict,
     AttachmentNotFound,
     InUseByCompute,
-    InvalidInput,
     InvalidStatus,
     TooManyAttachments,
 )
+from kilonova.embedded.volumes.listing import CONVENTIONS, LIST
 from kilonova.embedded.volumes.tables import attachments, volumes
 from kilonova.embedded.volumes.volumes import VOLUME, update_volume
-from kilonova.http.fields import UUID, Enum, Field, Obj, nullable, wrap
+from kilonova.http.fields import UUID, Enum, Field, Obj, wrap
 from kilonova.http.views import Out, View, item
 from kilonova.sql.connection import Connection
 
 MAX_ATTACHMENTS = 256
 """Maximum attachments per volume, because a volume's response lists them all. Cinder has no such limit."""
 MIGRATING = "migrating"
+_NO_MODE = "null"
+"""The mode of an attachment that was created without one, until it is updated."""
 _PENDING = ("attaching", "reserved")
 
 
-def sync_volume_status(c: Connection, volume: Row) -> None:
-    """Set a volume's status from its attachments, unless it is in error or has a pending job."""
+def sync_volume_status(c: Connection, volume: Row, *, keep_error: bool = True) -> None:
+    """Set a volume's status from its attachments, unless it has a pending job.
+
+    keep_error: a volume in error stays so. In Cinder, the end of an attachment also ends an error.
+    """
     statuses = {row["status"] for row in attachments.find(c, {"volume_id": volume["id"]})}
     status = next(
         (
@@ -47,12 +51,12 @@ def sync_volume_status(c: Connection, volume: Row) -> None:
         ),
         "available",
     )
-    if statuses or volume["migration_status"] != MIGRATING:
+    if (statuses or volume["migration_status"] != MIGRATING) and not (keep_error and volume["status"] == "error"):
         _set_status(c, volume, status)
 
 
 def _set_status(c: Connection, volume: Row, status: str) -> None:
-    if volume["status"] != "error" and not has_job(c, volume, CREATING, REIMAGING, UPLOADING):
+    if not has_job(c, volume, CREATING, REIMAGING, UPLOADING):
         update_volume(c, volume["id"], status=status)
 
 
@@ -62,14 +66,12 @@ def _create(req: Request) -> Row:
         volume = fetch(c, caller, VOLUME, body["volume_uuid"], lock=True)
         server = body.get("instance_uuid")
         _check_free(volume, attachments.find(c, {"volume_id": volume["id"]}), server)
-        mode = body.get("mode") or ("ro" if volume["readonly"] else "rw")
+        mode = "ro" if volume["readonly"] else body.get("mode", _NO_MODE)
         row = build_attachment(volume, instance_uuid=server, status="reserved", attach_mode=mode)
-        if volume["readonly"] and row["attach_mode"] == "rw":
-            raise InvalidInput(f"Invalid volume: volume {volume['id']} is read-only and cannot be attached as 'rw'.")
         check_attachment_limit(c, volume)
         attachments.insert(c, row)
         if body.get("connector"):
-            row |= _connect(c, volume, row, body["connector"])
+            row |= _connect(c, volume, row, body["connector"], mode)
         elif volume["multiattach"] or volume["status"] != "in-use":
             _set_status(c, volume, "reserved")
     return handlers.render_one(req, ATTACHMENT, row)
@@ -99,20 +101,32 @@ def check_attachment_limit(c: Connection, volume: Row) -> None:
         raise TooManyAttachments(id=volume["id"], limit=MAX_ATTACHMENTS)
 
 
-def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any]) -> Row:
+def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any], mode: str) -> Row:
+    """Connect an attachment, and return what the response shows of that: Cinder's has the earlier status."""
     if has_job(c, volume, REIMAGING):  # a guest would write to the file that is about to be replaced
         raise InvalidStatus(what="volume", id=volume["id"], wanted="ready to be connected", now=volume["status"])
     changes: Row = {
         "connector": connector,
-        "attached_host": connector.get("host"),
-        "mountpoint": connector.get("mountpoint"),
-        "attach_mode": connector.get("mode") or row["attach_mode"],
+        "attached_host": connector.get("host", ""),
+        "mountpoint": connector.get("mountpoint", "na"),
+        "attach_mode": mode,
+        "attached_at": clock.utcnow(),
         "updated_at": clock.utcnow(),
         "status": "attaching",
     }
     attachments.update(c, row["id"], changes)
     _set_status(c, volume, "attaching")
-    return changes
+    return {"connector": connector}
+
+
+def _get_mode(mode: str, connector: Row) -> str:
+    return mode if mode != _NO_MODE else connector.get("mode") or "rw"
+
+
+def describe_access(mode: str, connector: Row) -> Row:
+    """Return the members of a connection's data that are the same for all backends."""
+    fixed = {"encrypted": False, "qos_specs": None, "cacheable": False}
+    return fixed | {"access_mode": mode, "enforce_multipath": connector.get("enforce_multipath", False)}
 
 
 def _lock_attachment(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
@@ -129,7 +143,8 @@ def _update(req: Request) -> Row:
             raise AttachmentConflict(id=row["id"], why=f"its volume is {volume['status']}")
         if len(existing) > 1 and not volume["multiattach"] and any(other["connector"] for other in existing):
             raise AttachmentConflict(id=row["id"], why="its volume has another attachment, and one is connected")
-        row |= _connect(c, volume, row, req.body["attachment"]["connector"])
+        connector = req.body["attachment"]["connector"]
+        row |= _connect(c, volume, row, connector, _get_mode(row["attach_mode"], connector))
     return handlers.render_one(req, ATTACHMENT, row)
 
 
@@ -138,10 +153,7 @@ def _complete(req: Request) -> None:
         volume, row = _lock_attachment(c, get_caller(req), req.path["id"])
         if row["status"] not in (*_PENDING, "attached"):
             raise InvalidStatus(what="attachment", id=row["id"], wanted=" or ".join(_PENDING), now=row["status"])
-        now = clock.utcnow()
-        attachments.update(
-            c, row["id"], {"status": "attached", "attached_at": row["attached_at"] or now, "updated_at": now}
-        )
+        attachments.update(c, row["id"], {"status": "attached", "updated_at": clock.utcnow()})
         _set_status(c, volume, "in-use")
 
 
@@ -155,12 +167,17 @@ def _delete(req: Request) -> Row:
     return {"attachments": _BRIEF.render_list(remaining, req)}
 
 
+def has_service_token(req: Request) -> bool:
+    """Return whether a service has added its token to the request."""
+    return "service" in (req.ctx.service_roles or ())
+
+
 def check_unused(req: Request, row: Row) -> None:
     """Raise InUseByCompute if compute reports that a server uses the attachment.
 
     Requests with a service token skip the check.
     """
-    if "service" in (req.ctx.service_roles or ()) or row["instance_uuid"] is None or row["connector"] is None:
+    if has_service_token(req) or row["instance_uuid"] is None or row["connector"] is None:
         return
     if req.api.get_attachment_id(row["instance_uuid"], row["volume_id"]) == row["id"]:
         raise InUseByCompute(id=row["id"])
@@ -169,25 +186,25 @@ def check_unused(req: Request, row: Row) -> None:
 def remove_attachment(c: Connection, volume: Row, row: Row) -> list[Row]:
     """Delete an attachment, update the volume's status, and return the remaining attachments."""
     attachments.delete(c, row["id"])
-    sync_volume_status(c, volume)
+    sync_volume_status(c, volume, keep_error=False)
     return attachments.find(c, {"volume_id": volume["id"]})
 
 
-def _get_connection_info(row: Row, req: Request) -> Row:
-    """Return an attachment's `connection_info`; empty until it has a connector."""
+def _get_connection_info(row: Row, req: Request) -> Row | None:
+    """Return an attachment's `connection_info`; empty until it has a connector, and None if `os-attach` made it."""
     if row["connector"] is None:
-        return {}
+        return None if row["mountpoint"] else {}
     with req.api.database.read() as c:
         volume = volumes.get(c, row["volume_id"])
     if volume is None:  # it was deleted a moment ago
         return {}
-    return req.api.backend.connection(volume) | {
+    connection = req.api.backend.connection(volume)
+    return {
+        **connection["data"],
+        "driver_volume_type": connection["driver_volume_type"],
         "volume_id": row["volume_id"],
         "attachment_id": row["id"],
-        "access_mode": row["attach_mode"],
-        "encrypted": False,
-        "qos_specs": None,
-        "cacheable": False,
+        **describe_access(_get_mode(row["attach_mode"], row["connector"]), row["connector"]),
         "multiattach": volume["multiattach"],
     }
 
@@ -205,18 +222,18 @@ ATTACHMENT = Resource(
         Attribute("connection_info", column="", get=_get_connection_info),
         *(Attribute(name, at=HIDDEN) for name in ("connector", "mountpoint", "attached_host")),
     ),
-    filters={"instance_id": lambda ids: match_columns({"instance_uuid": ids}, "server")},
 )  # fmt: skip
 _COLUMNS = {"id": "id", "status": "status", "instance": "instance_uuid", "volume_id": "volume_id"}
 _BRIEF = View("attachment", *(Out(name, item(column)) for name, column in _COLUMNS.items()))
-_CONNECTOR = Obj(*(Field(name, TEXT) for name in ("host", "mountpoint", "mode")), open=True, null=True)
+_PLACE = (Field("mountpoint", TEXT), Field("mode", Enum("rw", "ro", None)))
+_CONNECTOR = Obj(Field("host", TEXT), *_PLACE, open=True, null=True)
 _NEW = Obj(
     Field("volume_uuid", UUID, required=True),
-    Field("instance_uuid", nullable(UUID)),
+    Field("instance_uuid", UUID),
     Field("connector", _CONNECTOR),
     Field("mode", Enum("rw", "ro"), since="3.54"),
 )
-_CHANGE = Obj(Field("connector", Obj(*_CONNECTOR.fields, open=True, min=1), required=True))
+_CHANGE = Obj(Field("connector", Obj(Field("host", TEXT, required=True), *_PLACE, open=True), required=True))
 _SINCE, _ONE, _RULE = "3.27", "/attachments/{id}", "volume:attachment"
 OPS: tuple[Op, ...] = (
     Op("POST", "/attachments", _create, policy=f"{_RULE}_create", body=wrap("attachment", _NEW), since=_SINCE),

@@ -25,6 +25,27 @@ class KeyNotFound(NotFound):
     code, message = "key_not_found", "There is no key {id} on {what}."
 
 
+class ImageMetadataNotFound(NotFound):
+    code, message = "image_metadata_not_found", "Volume {id} has no image metadata."
+
+
+class AbsentResource(NotFound):
+    code, message = "absent_resource", "{kind} {id} could not be found: the embedded volume service has none."
+
+
+class AmbiguousImage(Conflict):
+    code, message = "ambiguous_image", "Several images have the name {name}: give the id of one."
+
+
+class AttachmentUnnamed(Conflict):
+    code = "attachment_unnamed"
+    message = "The request does not name one attachment of volume {id}, so it could detach the volume from a server."
+
+
+class MetadataChanged(KilonovaError):
+    status, code, message = 412, "metadata_changed", "The metadata no longer have the entity tag in If-Match."
+
+
 class TypeExists(Conflict):
     code, message = "volume_type_exists", "Volume type {name} already exists."
 

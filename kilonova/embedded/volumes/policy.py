@@ -9,7 +9,7 @@ from kilonova.embedded.resource.definition import WRITERS
 from kilonova.embedded.resource.policy import RolePolicy
 from kilonova.embedded.volumes.errors import NotAllowed
 
-ADMINS = "admin_api"
+ADMINS, MEMBERS = "admin_api", "volume_extension:volume_type_access"
 _ACTION, _ADMIN_ACTION = "volume_extension:volume_actions", "volume_extension:volume_admin_actions"
 _READ = (
     "volume:get_all", "volume:get_all_snapshots", "volume_extension:type_get_all", "volume_extension:type_get",
@@ -17,7 +17,8 @@ _READ = (
     "backup:get_all", "group:get_all", "group:get_all_group_snapshots", "volume:get_all_transfers", "message:get_all",
 )  # fmt: skip
 _WRITE = (
-    "volume:create", "volume:update", "volume:delete", "volumes:update_metadata", "snapshots:update_metadata",
+    MEMBERS, "volume:create",
+    "volume:update", "volume:delete", "volumes:update_metadata", "snapshots:update_metadata",
     "volume:reimage", "volume:create_snapshot", "volume:update_snapshot", "volume:delete_snapshot",
     "volume:attachment_create", "volume:attachment_update", "volume:attachment_complete", "volume:attachment_delete",
     "snapshot_extension:snapshot_actions:update_snapshot_status", f"{_ACTION}:upload_image",
@@ -28,7 +29,7 @@ _WRITE = (
 )  # fmt: skip
 _ADMINISTER = (
     ADMINS, "volume:force_delete", f"{_ACTION}:os-force_detach", f"{_ACTION}:os-reset_status",
-    f"{_ADMIN_ACTION}:migrate_volume", f"{_ADMIN_ACTION}:migrate_volume_completion",
+    f"{_ACTION}:upload_public", f"{_ADMIN_ACTION}:migrate_volume", f"{_ADMIN_ACTION}:migrate_volume_completion",
     "scheduler_extension:scheduler_stats:get_pools", f"{_ADMIN_ACTION}:force_delete",
     "volume_extension:snapshot_admin_actions:reset_status",
     "volume_extension:snapshot_admin_actions:force_delete", "volume_extension:type_create",

@@ -13,17 +13,18 @@ from kilonova.core.errors import KilonovaError
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import build_row, commit, fetch
 from kilonova.embedded.resource.definition import get_caller
-from kilonova.embedded.volumes.api_conventions import Op, Request
+from kilonova.embedded.volumes.api_conventions import FLAG, Op, Request, parse_query_flag
 from kilonova.embedded.volumes.attachments import MIGRATING, sync_volume_status
 from kilonova.embedded.volumes.backend import Backend, get_volume_filename
 from kilonova.embedded.volumes.errors import InvalidInput
 from kilonova.embedded.volumes.tables import attachments, snapshots, volumes
-from kilonova.embedded.volumes.volumes import HOST, POOLS, VOLUME, update_volume
-from kilonova.http.fields import UUID, Bool, Field, Obj, Str
+from kilonova.embedded.volumes.volumes import HOST, POOLS, VOLUME, is_migrating, update_volume
+from kilonova.http.fields import UUID, Bool, Field, Null, Obj, Query, Str
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
 SUCCESS, ERROR = "success", "error"
+_CAPABILITIES = {"volume_backend_name": "simulated", "vendor_name": "Kilonova", "storage_protocol": "simulated"}
 
 
 def _format_target_status(volume: str) -> str:
@@ -34,11 +35,11 @@ def _format_target_status(volume: str) -> str:
 def _migrate(req: Request) -> None:
     """Migrate a volume to another pool. If it is attached to a server, compute copies the data."""
     caller, key, host = get_caller(req), req.path["id"], req.body["host"]
-    if host not in POOLS:
-        raise InvalidInput(f"Invalid host: there is no pool {host}, only {' and '.join(POOLS)}.")
 
     def begin(c: Connection) -> tuple[str, str] | None:
         volume = fetch(c, caller, VOLUME, key, lock=True)
+        if host not in POOLS:
+            raise InvalidInput(f"Invalid host: there is no pool {host}, only {' and '.join(POOLS)}.")
         _check(c, volume, host)
         existing = attachments.find(c, {"volume_id": key})
         if not existing:
@@ -75,7 +76,7 @@ def _check(c: Connection, volume: Row, host: str) -> None:
     why = ""
     if volume["status"] not in ("available", "in-use"):
         why = f"its status is {volume['status']}"
-    elif volume["migration_status"] not in (None, SUCCESS, ERROR):
+    elif is_migrating(volume):
         why = "it is being migrated"
     elif (volume["host"] or HOST) == host:
         why = f"it is in the pool {host}"
@@ -92,7 +93,7 @@ def _complete(req: Request) -> Row:
     def work(c: Connection) -> None:
         fetch(c, caller, VOLUME, key, lock=True)
         fetch(c, caller, VOLUME, target)
-        finish(c, req.api.backend, key, target, failed=req.body.get("error", False))
+        finish(c, req.api.backend, key, target, failed=bool(req.body.get("error")))
 
     commit(caller, work)
     return {"save_volume_id": key}
@@ -142,15 +143,21 @@ def _abort_unless_started(c: Connection, backend: Backend, key: str, target: str
 
 
 def _list_pools(req: Request) -> dict[str, Any]:
-    return {"pools": [{"name": name, "capabilities": {"volume_backend_name": "simulated"}} for name in POOLS]}
+    details = {"capabilities": _CAPABILITIES} if parse_query_flag(req, "detail") else {}
+    filters = req.query.keys() - {"detail"} if req.flag("filters") else set()
+    if (unknown := sorted(filters - {"name"})) and req.flag("strict_names"):
+        raise InvalidInput(f"Invalid filters {','.join(unknown)} are found in query options.")
+    wanted = req.query["name"][-1:] if "name" in filters else POOLS
+    return {"pools": [{"name": name} | details for name in POOLS if name in wanted and not unknown]}
 
 
 _PATH, _RULE = "/volumes/{id}/action", "volume_extension:volume_admin_actions:"
 OPS: tuple[Op, ...] = (
     Op("POST", _PATH, _migrate, policy=_RULE + "migrate_volume", action="os-migrate_volume", ok=202, errors=(409,),
-       body=Obj(Field("host", Str(1, 255), required=True), Field("force_host_copy", Bool()),
-                Field("lock_volume", Bool()))),
+       body=Obj(Field("host", Str(1, 255), required=True), Field("force_host_copy", FLAG),
+                Field("lock_volume", FLAG), Field("cluster", Null, since="3.16"))),
     Op("POST", _PATH, _complete, policy=_RULE + "migrate_volume_completion", action="os-migrate_volume_completion",
-       errors=(409,), body=Obj(Field("new_volume", UUID, required=True), Field("error", Bool()))),
-    Op("GET", "/scheduler-stats/get_pools", _list_pools, policy="scheduler_extension:scheduler_stats:get_pools"),
+       errors=(409,), body=Obj(Field("new_volume", UUID, required=True), Field("error", Bool(null=True)))),
+    Op("GET", "/scheduler-stats/get_pools", _list_pools, policy="scheduler_extension:scheduler_stats:get_pools",
+       query=Query(open=True), flags={"filters": "3.28", "strict_names": "3.31"}),
 )  # fmt: skip

@@ -9,7 +9,7 @@ survives a renaming. Snapshots count towards the current type of their volume.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -17,11 +17,11 @@ import sqlalchemy as sa
 from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.project_limits import UNLIMITED, ProjectLimits
-from kilonova.embedded.volumes.api_conventions import Op, Request
+from kilonova.embedded.volumes.api_conventions import Op, Request, parse_query_flag
 from kilonova.embedded.volumes.errors import InvalidInput, NotAllowed, OverLimit
 from kilonova.embedded.volumes.policy import ADMINS
 from kilonova.embedded.volumes.tables import SNAPSHOTS, USAGE, VOLUMES, quota_classes, quotas, types
-from kilonova.http.fields import Bool, Field, Int, Obj, Query, Str, wrap
+from kilonova.http.fields import Converted, Field, Int, Map, Obj, Query, Raw, Str, Type, wrap
 from kilonova.http.validate import BodyReader
 from kilonova.sql.connection import Connection
 
@@ -110,7 +110,7 @@ def _show(req: Request) -> Row:
     project = _get_authorized_project(req)
     with req.api.database.read() as c:
         limits = _render(c, LIMITS.get_limits(c, project))
-        if lists.get_query_value(req, "usage").lower() != "true":
+        if not parse_query_flag(req, "usage"):
             return {"quota_set": {"id": project, **limits}}
         used, keys = get_project_usage(c, project) | _count_type_usage(c, project), _list_names(c)
     usage = {name: {"limit": limit, "in_use": used.get(keys[name], 0), "reserved": 0} for name, limit in limits.items()}
@@ -131,23 +131,31 @@ def _get_authorized_project(req: Request) -> str:
     return project
 
 
-def _parse_limits(c: Connection, body: Row, schema: Obj) -> Row:
+def _parse_limits(c: Connection, body: Row, kind: Type, ignored: Sequence[str] = ()) -> Row:
     """Return the limits of a request under their stored names. Raises InvalidInput for an unknown limit."""
     names = _list_names(c)
-    if unknown := sorted(body.keys() - names.keys() - {field.name for field in schema.fields}):
+    if unknown := sorted(body.keys() - names.keys() - set(ignored)):
         raise InvalidInput(f"Bad key(s) in quota set: {', '.join(unknown)}.")
-    return {
-        names[name]: BodyReader(Obj(Field(name, _LIMIT)), None).read({name: value})[name]
-        for name, value in body.items()
-        if name in names
-    }
+    reader = BodyReader(Map("", kind), None)
+    return {names[name]: limit for name, limit in reader.read({n: body[n] for n in body.keys() & names.keys()}).items()}
 
 
 def _update(req: Request) -> Row:
     def work(c: Connection) -> Row:
-        return _render(c, LIMITS.change(c, req.path["project"], _parse_limits(c, req.body["quota_set"], _SET)))
+        limits = _parse_limits(c, req.body["quota_set"], _LIMIT, ("tenant_id", "id"))
+        _check_usage(c, req.path["project"], limits)
+        return _render(c, LIMITS.change(c, req.path["project"], limits))
 
     return {"quota_set": transact(req.api.database, work)}
+
+
+def _check_usage(c: Connection, project: str, limits: Mapping[str, int]) -> None:
+    """Raise InvalidInput for a limit below the usage. Cinder checks only the limits that a project already has."""
+    own = (quotas.get(c, project) or {}).get("limits", {})
+    used = get_project_usage(c, project) | _count_type_usage(c, project)
+    for name, key in _list_names(c).items():
+        if key in own and UNLIMITED < limits.get(key, UNLIMITED) < used.get(key, 0):
+            raise InvalidInput(f"The quota {name} cannot be {limits[key]}, because the project uses {used[key]}.")
 
 
 def _reset(req: Request) -> None:
@@ -163,7 +171,7 @@ def _show_class(req: Request) -> Row:
 
 def _update_class(req: Request) -> Row:
     def work(c: Connection) -> Row:
-        updates = _parse_limits(c, req.body["quota_class_set"], _CLASS_SET)
+        updates = _parse_limits(c, req.body["quota_class_set"], _CLASS_LIMIT)
         return _render(c, LIMITS.change_class(c, req.path["name"], updates))
 
     return {"quota_class_set": transact(req.api.database, work)}
@@ -171,6 +179,8 @@ def _update_class(req: Request) -> Row:
 
 def _show_limits(req: Request) -> Row:
     project = req.ctx.project_id or ""
+    if req.flag("of_others") and req.allowed(ADMINS):
+        project = lists.get_query_value(req, "project_id", lists.get_query_value(req, "tenant_id", project))
     with req.api.database.read() as c:
         limits, used = LIMITS.get_limits(c, project), get_project_usage(c, project)
     return {
@@ -192,14 +202,15 @@ def _show_limits(req: Request) -> Row:
     }
 
 
-_LIMIT = Int(UNLIMITED, 2**31 - 1)
-_NUMBERS = tuple(Field(name, _LIMIT) for name in DEFAULTS)
-_SET = Obj(*_NUMBERS, Field("tenant_id", Str()), Field("force", Bool()), open=True)  # open for the limits of types
-_CLASS_SET = Obj(*_NUMBERS, Field("class_name", Str()), open=True)
+_LIMIT = Int(UNLIMITED, 2**31 - 1, strict=True)
+_CLASS_LIMIT = Converted(Raw(Int(UNLIMITED, 2**31 - 1).schema(None) | {"pattern": "^[0-9]+$"}), int)
+# Both are open for the limits of types.
+_SET = Obj(*(Field(name, _LIMIT) for name in DEFAULTS), Field("tenant_id", Str()), Field("id", Str()), open=True, min=1)
+_CLASS_SET = Obj(*(Field(name, _CLASS_LIMIT) for name in DEFAULTS), open=True)
 _ONE, _SHOW = "/os-quota-sets/{project}", "volume_extension:quotas:show"
 _CLASS, _CLASS_RULE = "/os-quota-class-sets/{name}", "volume_extension:quota_classes:"
 OPS: tuple[Op, ...] = (
-    Op("GET", "/limits", _show_limits),
+    Op("GET", "/limits", _show_limits, query=Query(open=True), flags={"of_others": "3.39"}),
     Op("GET", _ONE, _show, policy=_SHOW, query=Query(open=True)),
     Op("GET", f"{_ONE}/defaults", _show_defaults, policy=_SHOW),
     Op("PUT", _ONE, _update, policy="volume_extension:quotas:update", body=wrap("quota_set", _SET)),

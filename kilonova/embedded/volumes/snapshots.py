@@ -2,37 +2,53 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from dataclasses import replace
+
+import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.embedded.database_access import Row, transact
-from kilonova.embedded.list_queries import match_columns
+from kilonova.embedded.list_queries import Conditions, condition
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, get_caller
-from kilonova.embedded.volumes import quotas
+from kilonova.embedded.volumes import listing, quotas
 from kilonova.embedded.volumes.api_conventions import (
-    COMMON,
-    CONVENTIONS,
     ENTRIES,
+    FLAG,
     HIDDEN,
-    LIST,
-    NAME,
-    NOT_IN_CREATE,
+    ONLY_IN_SHOW,
+    TEXT,
     Op,
     Request,
+    build_common_attributes,
+    build_update_handler,
 )
 from kilonova.embedded.volumes.backend import CREATING, get_snapshot_filename, get_volume_filename, has_job
-from kilonova.embedded.volumes.errors import InvalidStatus, SnapshotNotFound
+from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus, SnapshotNotFound
+from kilonova.embedded.volumes.listing import CONVENTIONS, LIST
 from kilonova.embedded.volumes.metadata import build_metadata_ops
-from kilonova.embedded.volumes.tables import snapshots
-from kilonova.embedded.volumes.volumes import VOLUME
-from kilonova.http.fields import Bool, Enum, Field, Obj
+from kilonova.embedded.volumes.tables import SNAPSHOTS, VOLUMES, snapshots
+from kilonova.embedded.volumes.volumes import VOLUME, is_migrating
+from kilonova.http.fields import DESCRIPTION, METADATA_KEY, UUID, Converted, Field, Obj, Str, nullable
+from kilonova.http.views import View
 from kilonova.sql.connection import Connection
 
-STATUSES = ("available", "error", "creating", "deleting", "error_deleting")
-
-
+STATUSES = (
+    "available",
+    "error",
+    "creating",
+    "deleting",
+    "error_deleting",
+    "deleted",
+    "updating",
+    "unmanaging",
+    "backing-up",
+    "restoring",
+)
+_PROGRESS = re.compile(r"(100|0*[0-9]{1,2})%")
 _REPORTABLE_STATUSES = {"creating": ("creating", "available", "error"), "deleting": ("deleting", "error_deleting")}
 """The statuses that compute may report for a snapshot, by the snapshot's current status."""
 
@@ -43,16 +59,23 @@ def _get_progress(row: Row, req: Request) -> str:
 
 def _create(req: Request) -> Row:
     caller = get_caller(req)
-    body = req.body["snapshot"] | ({"force": True} if req.flag("in_use") else {})
+    body = req.body["snapshot"]
+    if req.flag("in_use"):
+        if body.get("force") is False:
+            raise InvalidInput("From microversion 3.66 on, force cannot be false: leave it out.")
+        body = body | {"force": True}
     (row,) = crud.create(caller, SNAPSHOT, [body], {"user_id": caller.user_id or ""})
-    return handlers.render_one(req, SNAPSHOT, row | {"status": "creating"}, "create")
+    return handlers.render_one(req, SNAPSHOT, row | {"status": CREATING, "updated_at": None}, "create")
 
 
 def _store(c: Connection, caller: Caller, row: Row) -> None:
-    volume = fetch(c, caller, VOLUME, row["volume_id"], lock=True)
+    volume = fetch(c, caller, VOLUME, row["volume_id"] or "", lock=True)
     allowed = ("available", "in-use") if row.get("force") else ("available",)
     if volume["status"] not in allowed:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])
+    if is_migrating(volume):
+        raise InvalidInput(f"Invalid volume: volume {volume['id']} is being migrated.")
+    row |= {"image_metadata": volume["image_metadata"] or {}, "updated_at": row["created_at"]}
     row |= {"project_id": caller.project_id, "size": volume["size"], "status": "available"}
     quotas.check(c, row["project_id"], volume["type_id"], 0, snapshots=1, gigabytes=row["size"])
     if caller.api.backend.has_data:
@@ -73,6 +96,8 @@ def _remove(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _reset(req: Request) -> None:
+    if req.body["status"] not in STATUSES:
+        raise InvalidInput(f"The status of a snapshot is one of {', '.join(STATUSES)}.")
     with req.api.database.write() as c:
         row = fetch(c, get_caller(req), SNAPSHOT, req.path["id"])
         snapshots.update(c, row["id"], {"status": req.body["status"], "updated_at": clock.utcnow()})
@@ -81,8 +106,10 @@ def _reset(req: Request) -> None:
 def _update_status(req: Request) -> None:
     """Store the status and progress that compute reports for an assisted snapshot.
 
-    Raises SnapshotNotFound or InvalidStatus.
+    Raises SnapshotNotFound, InvalidStatus or InvalidInput.
     """
+    if req.body.get("progress") and not _PROGRESS.fullmatch(req.body["progress"]):
+        raise InvalidInput("progress must be a percentage, such as 50%.")
 
     def work(c: Connection) -> None:
         row, status = fetch(c, get_caller(req), SNAPSHOT, req.path["id"], lock=True), req.body["status"]
@@ -92,7 +119,7 @@ def _update_status(req: Request) -> None:
                 or "another one"
             )
             raise InvalidStatus(what="snapshot", id=row["id"], wanted=wanted, now=row["status"])
-        progress = req.body.get("progress", row["progress"])
+        progress = req.body.get("progress") or row["progress"]
         snapshots.update(c, row["id"], {"status": status, "progress": progress, "updated_at": clock.utcnow()})
 
     transact(req.api.database, work)
@@ -103,31 +130,47 @@ def _force_delete(req: Request) -> None:
         _remove(c, get_caller(req), fetch(c, get_caller(req), SNAPSHOT, req.path["id"]))
 
 
+def _filter_by_zone(texts: Sequence[str]) -> Conditions:
+    return condition("test", _IN_ZONE, zone=texts[-1])
+
+
+_IN_ZONE = sa.exists().where(
+    VOLUMES.c.id == SNAPSHOTS.c.volume_id, VOLUMES.c.availability_zone == sa.bindparam("zone", type_=sa.String)
+)
 SNAPSHOT = Resource(
     "snapshot", "snapshots", snapshots, SnapshotNotFound, CONVENTIONS,
     (
-        *COMMON,
-        Attribute("volume_id", NAME, REQUIRED, set="create"),
-        Attribute("force", Bool(null=True), set="create", at=HIDDEN),
-        Attribute("metadata", replace(ENTRIES, null=True), {}),
+        *build_common_attributes(TEXT, DESCRIPTION),
+        Attribute("display_description", Converted(DESCRIPTION, str.strip), column="description", set="update",
+                  at=HIDDEN),
+        Attribute("volume_id", nullable(UUID), REQUIRED, set="create"),
+        Attribute("force", FLAG, set="create", at=HIDDEN),
+        Attribute("metadata", replace(ENTRIES, null=True), {}, set="create"),
+        Attribute("image_metadata", at=HIDDEN),
         Attribute("status"),
         Attribute("size"),
         Attribute("group_snapshot_id", column="", since="3.14"),
         Attribute("user_id", since="3.41"),
         Attribute("consumes_quota", default=True, column="", since="3.65"),
-        Attribute("os-extended-snapshot-attributes:progress", get=_get_progress, column="progress", at=NOT_IN_CREATE),
-        Attribute("os-extended-snapshot-attributes:project_id", column="project_id", at=NOT_IN_CREATE),
+        Attribute("os-extended-snapshot-attributes:progress", get=_get_progress, column="progress", at=ONLY_IN_SHOW),
+        Attribute("os-extended-snapshot-attributes:project_id", column="project_id", at=ONLY_IN_SHOW),
     ),
-    filters={"display_name": lambda names: match_columns({"name": names}, "display")},
+    filters={
+        "metadata": listing.build_entries_filter(SNAPSHOTS.c.metadata),
+        "consumes_quota": listing.filter_by_quota_use,
+        "availability_zone": _filter_by_zone,
+    },
     create=_store,
     delete=_delete,
 )  # fmt: skip
 _ONE, _ADMIN = "/snapshots/{id}", "volume_extension:snapshot_admin_actions"
-_STATUS = Obj(Field("status", Enum(*STATUSES), required=True))
-_REPORT = Obj(Field("status", NAME, required=True), Field("progress", NAME))
+_LISTED = ("id", "created_at", "updated_at", "name", "description", "volume_id", "status", "size", "metadata")
+_BRIEF = View("snapshot", *(SNAPSHOT.named[name].to_output() for name in _LISTED))
+_STATUS = Obj(Field("status", Converted(Str(), str.lower), required=True))
+_REPORT = Obj(Field("status", Str(), required=True), Field("progress", TEXT))
 OPS: tuple[Op, ...] = (
     Op(
-        "GET", "/snapshots", handlers.build_list_handler(SNAPSHOT, shape="create"), policy="volume:get_all_snapshots",
+        "GET", "/snapshots", handlers.build_list_handler(SNAPSHOT, _BRIEF), policy="volume:get_all_snapshots",
         **LIST,
     ),
     Op("GET", "/snapshots/detail", handlers.build_list_handler(SNAPSHOT), policy="volume:get_all_snapshots", **LIST),
@@ -135,8 +178,8 @@ OPS: tuple[Op, ...] = (
        flags={"in_use": "3.66"}),
     Op("GET", _ONE, handlers.build_show_handler(SNAPSHOT)),
     Op(
-        "PUT", _ONE, handlers.build_update_handler(SNAPSHOT), policy="volume:update_snapshot",
-        body=SNAPSHOT.body("update"),
+        "PUT", _ONE, build_update_handler(SNAPSHOT), policy="volume:update_snapshot",
+        body=SNAPSHOT.body("update", min=1),
     ),
     Op("DELETE", _ONE, handlers.build_delete_handler(SNAPSHOT), policy="volume:delete_snapshot", ok=202),
     Op("POST", f"{_ONE}/action", _reset, policy=f"{_ADMIN}:reset_status", action="os-reset_status", ok=202,
@@ -144,5 +187,5 @@ OPS: tuple[Op, ...] = (
     Op("POST", f"{_ONE}/action", _update_status, policy="snapshot_extension:snapshot_actions:update_snapshot_status",
        action="os-update_snapshot_status", ok=202, body=_REPORT),
     Op("POST", f"{_ONE}/action", _force_delete, policy=f"{_ADMIN}:force_delete", action="os-force_delete", ok=202),
-    *build_metadata_ops(SNAPSHOT),
+    *build_metadata_ops(SNAPSHOT, replace(ENTRIES, key=METADATA_KEY)),
 )  # fmt: skip

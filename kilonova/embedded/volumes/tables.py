@@ -71,6 +71,7 @@ SNAPSHOTS = _define_owned_table(
     "snapshots",
     sa.Column("volume_id", Uuid, sa.ForeignKey("volumes.id", ondelete="RESTRICT"), nullable=False),
     sa.Column("progress", sa.String(255)),
+    sa.Column("image_metadata", Json),  # those of the volume at that time; null before revision 0009
 )
 ATTACHMENTS = _define_table(
     "attachments",

@@ -6,6 +6,7 @@ They are only stored. There is no key manager, so `volume_types.check_usable` re
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from kilonova.core import clock, ids
 from kilonova.embedded.database_access import Row
@@ -14,12 +15,12 @@ from kilonova.embedded.resource.definition import get_caller
 from kilonova.embedded.volumes.api_conventions import NAME, TEXT, Op, Request
 from kilonova.embedded.volumes.errors import EncryptionNotFound, InvalidInput
 from kilonova.embedded.volumes.tables import types, volumes
-from kilonova.embedded.volumes.volume_types import TYPE, with_resolved_type
+from kilonova.embedded.volumes.volume_types import TYPE
 from kilonova.http.fields import Enum, Field, Int, Obj, Type, wrap
 from kilonova.sql.connection import Connection
 
 _SETTINGS: dict[str, Type] = {
-    "provider": NAME,
+    "provider": replace(NAME, min=0),
     "control_location": Enum("front-end", "back-end"),
     "cipher": TEXT,
     "key_size": Int(0, 2**31 - 1, null=True),
@@ -32,6 +33,13 @@ def _show(req: Request) -> Row:
         kind = fetch(c, get_caller(req), TYPE, req.path["id"])
     fixed = {"volume_type_id": kind["id"], "deleted": False, "deleted_at": None}
     return kind["encryption"] | fixed if kind["encryption"] else {}
+
+
+def _show_setting(req: Request) -> Row:
+    settings, key = _show(req), req.path["key"]
+    if key not in settings:
+        raise EncryptionNotFound(id=req.path["id"])
+    return {key: settings[key]}
 
 
 def _change(req: Request, compute: Callable[[Row | None], Row | None]) -> None:
@@ -56,7 +64,9 @@ def _change(req: Request, compute: Callable[[Row | None], Row | None]) -> None:
 def _create(req: Request) -> Row:
     generated = {"encryption_id": ids.new_uuid(), "created_at": clock.iso_micro(clock.utcnow()), "updated_at": None}
     _change(req, lambda _: dict.fromkeys(_SETTINGS) | req.body["encryption"] | generated)
-    return {"encryption": _show(req)}
+    return {
+        "encryption": req.body["encryption"] | {name: _show(req)[name] for name in ("volume_type_id", "encryption_id")}
+    }
 
 
 def _update(req: Request) -> Row:
@@ -76,7 +86,8 @@ def _build_body(required: tuple[str, ...]) -> Obj:
 _PATH, _RULE = "/types/{id}/encryption", "volume_extension:volume_type_encryption"
 _ONE = _PATH + "/{key}"  # a type has one encryption, so Cinder takes any key; clients send its id, or `provider`
 OPS: tuple[Op, ...] = (
-    Op("GET", _PATH, with_resolved_type(_show), policy=f"{_RULE}:get"),
+    Op("GET", _PATH, _show, policy=f"{_RULE}:get"),
+    Op("GET", _ONE, _show_setting, policy=f"{_RULE}:get"),
     Op("POST", _PATH, _create, policy=f"{_RULE}:create", body=_build_body(_REQUIRED)),
     Op("PUT", _ONE, _update, policy=f"{_RULE}:update", body=_build_body(())),
     Op("DELETE", _ONE, _delete, policy=f"{_RULE}:delete", ok=202),

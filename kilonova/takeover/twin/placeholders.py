@@ -12,7 +12,7 @@ from kilonova.core.server import OWNER_PROJECT_NAME
 from kilonova.embedded.identity.bootstrap import DOMAIN
 from kilonova.embedded.identity.tables import PROJECTS
 from kilonova.embedded.images import app as images
-from kilonova.embedded.images.bootstrap import build_empty_qcow2
+from kilonova.embedded.images.placeholders import build_empty_qcow2
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.images.uploads import store_image_data
 from kilonova.embedded.resource.crud import build_row

@@ -65,5 +65,9 @@ def set_quotas(accounts: Accounts, service: str, limit: int, *names: str, role: 
     """Give the project of a role this limit for some quotas, or for all."""
     path, word, _ = _SETS[service]
     wanted: dict[str, Any] = dict.fromkeys(names or defaults(accounts, service), limit)
-    wanted |= {} if service == "network" else {"force": True}
-    accounts["admin"].ok("PUT", f"{path}/{accounts[role].project}", {word: wanted}, service="", status=200, **_VERSION)
+    wanted |= {"force": True} if service == "compute" else {}
+    path, admin = f"{path}/{accounts[role].project}", accounts["admin"]
+    if service == "volume":  # it has no `force`, but compares only a project's existing limits with the usage
+        wanted = admin.get(path, service="", **_VERSION)[word] | wanted
+        admin.ok("DELETE", path, service="", **_VERSION)
+    admin.ok("PUT", path, {word: wanted}, service="", status=200, **_VERSION)

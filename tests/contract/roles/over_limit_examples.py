@@ -43,6 +43,7 @@ PATHS: Mapping[str, str] = {
     f"volume {method} /v3/{kind}s/{{id}}{end} (metadata)": f"{_OWN}/{kind}s/<lone {kind}>{end}"
     for kind in ("volume", "snapshot")
     for method, end in (("PUT", ""), ("POST", "/metadata"), ("PUT", "/metadata"))
+    if end or kind == "volume"
 }
 """Things that hold what the others do not."""
 FULL = frozenset(name for name, path in PATHS.items() if path.endswith("/more"))

@@ -21,6 +21,7 @@ THINGS = {
     ),
     "volume": ResourceRecipe(f"{_MEMBERS}/volumes", _VOLUME, "volume.id"),
     "lone volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1}}, "volume.id", once=True),
+    "image volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1, "imageRef": "<image>"}}, "volume.id"),
     "full volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1, "metadata": labels(256)}}, "volume.id"),
     "label": ResourceRecipe(f"{_MEMBERS}/volumes/<volume>/metadata", _LABEL, "metadata.colour"),
     "snapshot": ResourceRecipe(f"{_MEMBERS}/snapshots", _SNAPSHOT, "snapshot.id"),
@@ -60,6 +61,7 @@ PATHS = {
     "POST /v3/types/{id}/action removeProjectAccess": f"{_OWN}/types/<access>/action",
     "POST /v3/types/{id}/encryption": f"{_OWN}/types/<lone type>/encryption",
     "/v3/types/{id}/encryption/{key}": f"{_OWN}/types/<private type>/encryption/<encryption>",
+    f"{_ACTION}os-show_image_metadata": f"{_OWN}/volumes/<image volume>/action",
     "/v3/os-quota-sets/{project}": f"{_OWN}/os-quota-sets/<project>",
     "PUT /v3/os-quota-sets/{project}": f"{_OWN}/os-quota-sets/nobody",
     "DELETE /v3/os-quota-sets/{project}": f"{_OWN}/os-quota-sets/nobody",
@@ -101,7 +103,8 @@ BODIES = {
     "POST /v3/types/{id}/action removeProjectAccess": {"project": "nobody"},
     "POST /v3/types/{id}/encryption": _ENCRYPTION,
     "PUT /v3/types/{id}/encryption/{key}": _ENCRYPTION,
-    f"{_ACTION}os-attach": {"mountpoint": "/dev/vdb"},
+    f"{_ACTION}os-attach": {"mountpoint": "/dev/vdb", "host_name": "client"},
+    f"{_ACTION}os-force_detach": {},
     f"{_ACTION}os-reset_status": {"status": "available"},
     f"{_ACTION}os-set_image_metadata": {"metadata": {"colour": "red"}},
     f"{_ACTION}os-unset_image_metadata": {"key": "<image label>"},
@@ -123,7 +126,6 @@ BODIES = {
 }  # fmt: skip
 
 REFUSALS = {
-    f"{_ACTION}os-volume_upload_image": 501,  # simulated volumes have no data
     f"{_ACTION}os-begin_detaching": 400,  # no server has the volume
     f"{_ACTION}os-migrate_volume_completion": 400,  # the volume is not being migrated
     "POST /v3/snapshots/{id}/action os-update_snapshot_status": 400,  # the snapshot is complete

@@ -69,6 +69,7 @@ def test_the_volume_service_is_notified_when_a_snapshot_failed(
     assert "fault" not in demo.get(f"/servers/{server['id']}")["server"]
     with cell.write() as connection:
         block_devices.delete(connection, lost.uuid)
+    reset(admin, key, "error")
     demo.ok("DELETE", f"/volumes/{volume}?cascade=true", service=VOLUMES)
 
 

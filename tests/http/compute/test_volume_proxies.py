@@ -124,7 +124,7 @@ def test_what_the_volume_service_refuses_is_refused(old: ComputeClient, admin: C
     assert unknown in old.refused(404, "POST", VOLUMES, {"volume": {"size": 1, "snapshot_id": unknown}})
     old.refused(404, "POST", "/os-snapshots", {"snapshot": {"volume_id": unknown}})
     quotas = f"/v3/{admin.project}/os-quota-sets/{old.project}"
-    admin.ok("PUT", quotas, {"quota_set": {"volumes": 0, "force": True}}, service="/volume")
+    admin.ok("PUT", quotas, {"quota_set": {"volumes": 0}}, service="/volume")
     try:
         assert "xceeded" in old.refused(403, "POST", VOLUMES, {"volume": {"size": 1}})
     finally:

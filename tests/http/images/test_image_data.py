@@ -72,7 +72,7 @@ def test_an_image_is_never_whole_in_memory(demo: ImageClient, api: ImageContext)
     body = ChunkedBody(b"\0" * 1_000_000 for _ in range(20))
     assert demo.upload(image, body).status == 204
     assert 0 < body.largest <= 2**20
-    assert max(len(piece) for piece in api.files.read_chunks(image)) <= 2**20
+    assert max(len(piece) for piece in api.files.read_chunks(image, range(2**40))) <= 2**20
 
 
 def test_only_a_queued_image_is_filled(demo: ImageClient, other: ImageClient, admin: ImageClient) -> None:

@@ -104,7 +104,6 @@ def test_an_id_may_be_chosen_once(demo: ImageClient) -> None:
         ({"tags": "a"}, 400),
         ({"free": 5}, 400),
         ({"free": None}, 400),
-        ({"": "x"}, 400),
         ({"status": "active"}, 403),
         ({"size": 5}, 403),
         ({"visibility": "public"}, 403),
@@ -176,7 +175,7 @@ def test_lists_are_filtered(demo: ImageClient) -> None:
         ("hw_x=1", ["a"]),
         ("hw_x=2", []),
         ("protected=true", ["b"]),
-        ("protected=False", ["a"]),
+        ("protected=false", ["a"]),
         ("size_min=5", ["b"]),
         ("size_max=4", []),
         ("min_ram=5", ["a"]),
@@ -212,7 +211,7 @@ def test_lists_are_filtered(demo: ImageClient) -> None:
         "created_at=gt:9999-12-31T23:59:59",
         "size=9999999999999999999",
         "&".join(["tag=t"] * 60),
-        "&".join(["id=in:" + "a," * 600] * 2),
+        "&".join(f"{name}=in:" + "a," * 600 for name in ("id", "name")),
     ],
 )
 def test_a_bad_query_is_400(demo: ImageClient, query: str) -> None:

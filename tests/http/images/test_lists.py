@@ -23,7 +23,7 @@ from tests.http.images.reference_search import ReferenceSearch
 VISIBILITIES = ("public", "private", "shared", "community")
 STATUSES = ("accepted", "pending", "rejected")
 PROJECTS = ("pdemo", "pother", "padmin")
-TEXTS = ("a", "A", "á", 'b"', "b,c", "in:a", "x y", "😀")
+TEXTS = ("a", "A", "á", 'b"', "b,c", "in:a", "x y", "☃")
 START = clock.utcnow().replace(year=2026, month=1, day=1, microsecond=0)
 
 
@@ -165,7 +165,7 @@ def query_of(random: Random) -> list[tuple[str, str]]:
         ("visibility", (*VISIBILITIES, "all")),
         ("member_status", (*STATUSES, "all")),
         ("os_hidden", ("true", "false")),
-        ("sort", ("name:asc", "name:desc", "size:asc,name:desc", "disk_format:desc", "created_at:asc", "min_ram:asc")),
+        ("sort", ("name:asc", "name:desc", "size:asc,name:desc", "disk_format:desc", "created_at:asc", "status:asc")),
     ):
         if random.random() < 0.4:
             found.append((name, random.choice(values)))

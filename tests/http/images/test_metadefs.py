@@ -54,3 +54,12 @@ def test_definitions_are_built_in(admin: ImageClient) -> None:
     assert admin.request("POST", LIST, {"namespace": "mine"}).status in (404, 405)
     types = [row["name"] for row in admin.get("/v2/metadefs/resource_types")["resource_types"]]
     assert "OS::Nova::Flavor" in types
+
+
+def test_the_list_of_namespaces_is_filtered_and_paged(demo) -> None:
+    path = "/v2/metadefs/namespaces"
+    names = sorted(row["namespace"] for row in demo.get(path)["namespaces"])
+    first = demo.get(f"{path}?sort_key=namespace&limit=1")
+    assert [page["namespaces"][0]["namespace"] for page in (first, demo.get(first["next"]))] == names[:2]
+    assert demo.get(f"{path}?visibility=private")["namespaces"] == []
+    assert demo.request("GET", f"{path}?sort_key=colour").status == 400

@@ -48,7 +48,8 @@ def test_a_volume_is_reserved_attaching_in_use_and_available_again(service: Any,
 
 def test_a_connector_at_once_makes_the_attachment_attaching(service: Any, demo: Any) -> None:
     key = demo.make()["id"]
-    assert _reserve(service, key, connector={"host": "h"})["status"] == "attaching"
+    made = _reserve(service, key, connector={"host": "h"})
+    assert service.get(f"/attachments/{made['id']}")["attachment"]["status"] == "attaching"
     assert demo.show(key)["status"] == "attaching"
 
 
@@ -124,7 +125,7 @@ def test_extend_only_grows_what_no_server_has(demo: Any, service: Any) -> None:
 def test_a_volume_gets_another_image_while_no_host_uses_it(demo: Any, service: Any) -> None:
     key, newer = demo.make(size=3)["id"], replace(demo, version="3.68")
     assert demo.act(key, "os-reimage", image_id=IMAGE["id"]) == 404
-    assert newer.act(key, "os-reimage", image_id=SERVER) == 400, "there is no such image"
+    assert newer.act(key, "os-reimage", image_id=SERVER) == 404, "there is no such image"
     assert newer.act(key, "os-reimage", image_id=IMAGE["id"]) == 202
     shown = newer.show(key)
     assert (shown["status"], shown["volume_image_metadata"]["image_id"]) == ("available", IMAGE["id"])
@@ -180,5 +181,5 @@ def test_a_volume_has_so_many_attachments_and_no_more(service: Any, demo: Any, m
         _reserve(service, key)
     body = {"attachment": {"volume_uuid": key, "instance_uuid": SERVER}}
     assert service.call("POST", "/attachments", body)[0] == 400
-    shared = demo.make(multiattach=True)["id"]
-    assert [demo.act(shared, "os-attach", mountpoint="/dev/vdb") for _ in range(3)] == [202, 202, 400]
+    shared = demo.make(volume_type="multiattach")["id"]
+    assert [demo.act(shared, "os-attach", mountpoint="/dev/vdb", host_name=h) for h in "abc"] == [202, 202, 400]

@@ -115,7 +115,7 @@ def test_no_host_gets_a_volume_while_its_content_is_replaced(
     assert demo.call(*connect)[0] == 400
     images.flowing.set()
     assert content(demo, folder, volume, "reserved") == b"image"
-    assert demo.ok(*connect)["attachment"]["connection_info"]["data"]["device_path"] == f"{folder}/volume-{volume}"
+    assert demo.ok(*connect)["attachment"]["connection_info"]["device_path"] == f"{folder}/volume-{volume}"
 
 
 def test_the_next_start_finishes_jobs_and_deletes_only_orphans_without_data(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
+from dataclasses import replace
 
 from tests.http.volumes.conftest import SERVER, VolumeClient
 
@@ -61,7 +61,8 @@ def test_scheduler_hints_choose_the_pool(admin: VolumeClient, demo: VolumeClient
     assert create(same_host=[admin.make()["id"]])[0] == 404
 
 
-@pytest.mark.parametrize("name", ["backup_id", "consistencygroup_id", "group_id", "source_replica"])
-def test_a_reference_to_an_absent_feature_is_refused_by_name(demo: VolumeClient, name: str) -> None:
-    status, body = demo.call("POST", "/volumes", {"volume": {"size": 1, name: SERVER}})
-    assert (status, body["badRequest"]["message"].startswith(f"{name} cannot be set")) == (400, True)
+def test_a_replica_is_refused_by_name(demo: VolumeClient) -> None:
+    status, body = replace(demo, version="3.0").call(
+        "POST", "/volumes", {"volume": {"size": 1, "source_replica": SERVER}}
+    )
+    assert (status, body["badRequest"]["message"].startswith("source_replica cannot be set")) == (400, True)

@@ -6,12 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import Any
 from unittest.mock import Mock
+from urllib.parse import quote
 
 import pytest
 
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
-from kilonova.embedded.volumes.app import NOT_SERVED
-from tests.http.volumes.conftest import IMAGE
+from kilonova.embedded.volumes.app import NOT_SERVED, make_app
+from tests.http.volumes.conftest import IMAGE, SERVER
 
 pytestmark = pytest.mark.slow(sample=2)
 
@@ -112,6 +113,7 @@ def test_a_volume_from_an_image_is_bootable_and_knows_its_image(demo: Any) -> No
         "container_format": "bare",
         "checksum": "c",
         "hw_disk_bus": "virtio",
+        "signature_verified": "False",
     }
     assert demo.show(demo.make(size=None, source_volid=key)["id"])["volume_image_metadata"]["image_name"] == "cirros"
 
@@ -139,7 +141,7 @@ def test_an_invalid_create_is_a_400(demo: Any, body: dict[str, Any]) -> None:
 
 
 def test_unknown_sources_and_types_are_a_404(demo: Any) -> None:
-    for body in ({"snapshot_id": "nope"}, {"source_volid": "nope"}, {"volume_type": "nope"}):
+    for body in ({"snapshot_id": SERVER}, {"source_volid": SERVER}, {"volume_type": "nope"}):
         assert demo.call("POST", "/volumes", {"volume": {"size": 1} | body})[0] == 404
 
 
@@ -183,9 +185,7 @@ def test_the_default_quota_class_holds_for_projects_without_quotas_of_their_own(
 ) -> None:
     """Horizon's page of defaults changes it."""
     admin.ok("PUT", f"/os-quota-sets/{other.project}", {"quota_set": {"volumes": 3}})
-    changed = admin.ok(
-        "PUT", "/os-quota-class-sets/default", {"quota_class_set": {"volumes": 1, "class_name": "default"}}
-    )
+    changed = admin.ok("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"volumes": 1}})
     assert changed["quota_class_set"]["volumes"] == 1
     assert admin.ok("GET", "/os-quota-class-sets/default") == {
         "quota_class_set": {"id": "default"} | changed["quota_class_set"]
@@ -213,7 +213,7 @@ def test_lists_filter_sort_and_page(demo: Any) -> None:
     assert first["count"] == 3
     rest = first["volumes_links"][0]["href"].split("/volume/v3")[1]
     assert [v["name"] for v in demo.ok("GET", rest)["volumes"]] == ["c"]
-    for wrong in ("limit=x", "marker=nope", "sort=bogus", "metadata=x"):
+    for wrong in ("limit=x", "sort=bogus"):
         assert demo.call("GET", f"/volumes?{wrong}")[0] == 400
 
 
@@ -291,11 +291,6 @@ def test_unsupported_resources_list_as_empty_and_cannot_be_created(
     assert demo.call("GET", f"{path}/5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c")[0] == 501
 
 
-def test_no_type_encrypts(admin: Any) -> None:
-    assert admin.ok("GET", "/types/default/encryption") == {}
-    assert admin.call("GET", "/types/nope/encryption")[0] == 404
-
-
 def test_small_documents(demo: Any, admin: Any) -> None:
     assert demo.ok("GET", "/os-availability-zone")["availabilityZoneInfo"][0]["zoneName"] == "nova"
     assert {row["alias"] for row in demo.ok("GET", "/extensions")["extensions"]} >= {"os-volume-actions"}
@@ -318,3 +313,18 @@ def test_the_summary_counts_the_volumes_that_a_list_has(demo: Any, admin: Any) -
 @pytest.mark.parametrize("query", ["name~=a", "glance_metadata={}"])
 def test_a_filter_that_is_not_applied_is_refused(demo: Any, query: str) -> None:
     assert demo.call("GET", f"/volumes?{query}")[0] == 400
+
+
+@pytest.mark.parametrize("literal", ["{'k':'\\x00'}", "{'\\ud800':''}", "['\\x00']", "{[]:1}", "[" * 300, "(1,)*9"])
+@pytest.mark.parametrize("name", ["metadata", "status"])
+def test_a_filter_with_an_impossible_literal_matches_nothing(demo: Any, name: str, literal: str) -> None:
+    demo.make(metadata={"k": "v"})
+    assert demo.get(f"/volumes?{name}={quote(literal)}")["volumes"] == []
+
+
+def test_a_copy_stays_in_the_zone_of_its_source(database: Any, demo: Any) -> None:
+    compute = Mock(list_zones=lambda: ["az1", "az2"])
+    demo = replace(demo, app=make_app(database, images=None, compute=compute))
+    source = demo.make(availability_zone="az1")["id"]
+    assert demo.make(source_volid=source)["availability_zone"] == "az1"
+    assert demo.call("POST", "/volumes", {"volume": {"source_volid": source, "availability_zone": "az2"}})[0] == 400

@@ -8,7 +8,8 @@ import sys
 from keystoneauth1 import adapter
 
 from kilonova.compute.initial_data import FLAVORS
-from kilonova.embedded.images.bootstrap import DEFAULT_IMAGES, build_empty_qcow2
+from kilonova.embedded.images.bootstrap import DEFAULT_IMAGES
+from kilonova.embedded.images.placeholders import build_empty_qcow2
 from tests.openstack.setup.populate import ADMIN, ENDPOINTS, KEYSTONE, add_user, ensure, named
 
 CATALOG = {name: ENDPOINTS[name] for name in ("glance", "neutron", "cinder")} | {
