@@ -11,11 +11,11 @@ from kilonova.bus import calls
 from kilonova.bus.calls import GetConfigDrive
 from kilonova.bus.guest import GuestSpec
 from kilonova.bus.interface import Bus
-from kilonova.clients.images import ImageConflict, ImageNotFound, Images
+from kilonova.clients.images import ImageConflict, ImageNotActive, ImageNotFound, Images
 from kilonova.clients.rest import RemoteForbidden, RemoteInvalid
 from kilonova.core import clock, context, phases
 from kilonova.virt.driver import ImageData
-from kilonova.virt.image_stores import StoredImage
+from kilonova.virt.image_stores import ImageDescription, StoredImage
 
 LOG = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ _POLL_INTERVAL_S: Final = 0.3
 class AgentSources:
     """The driver's access to image downloads, uploads and config drives.
 
-    It implements `virt.driver.Sources` and `virt.image_stores.ImageStores`.
+    It implements `virt.driver.Sources` and the protocols of `virt.image_stores`.
 
     images: an image service client with the service user's credentials, which may read every image.
     """
@@ -51,6 +51,14 @@ class AgentSources:
             images.update(image, {"disk_format": data.disk_format, "container_format": data.container_format})
             with phases.timed(phases.IMAGE_UPLOAD):
                 images.upload(image, data.pieces)
+
+    def describe(self, image: str) -> ImageDescription:
+        """Return an image's formats and virtual size. Raises ImageNotFound, ImageNotActive or Unavailable."""
+        record = self._images.show(image)
+        if record.get("size") is None:
+            raise ImageNotActive(image=image)
+        size = record.get("virtual_size") or record["size"]
+        return ImageDescription(str(record.get("disk_format")), str(record.get("container_format")), size)
 
     def locate(self, image: str) -> StoredImage | None:
         """Return where an image is stored, or None if the image service does not have it."""

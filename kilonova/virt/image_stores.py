@@ -1,4 +1,7 @@
-"""The callbacks for drivers that share storage with the image service. The agent's `Sources` offer them too."""
+"""The callbacks for drivers that download no images, such as those that share storage with the image service.
+
+The agent's `Sources` offer them too.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +24,24 @@ class StoredImage:
     stores: tuple[str, ...]
     importing_to: tuple[str, ...]
     failed_imports: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ImageDescription:
+    """An image's formats, and the bytes of its disk as far as the image service knows them."""
+
+    disk_format: str
+    container_format: str
+    virtual_size: int
+
+
+@runtime_checkable
+class ImageDescriptions(Protocol):
+    """Access to what the image service knows about an image's data."""
+
+    def describe(self, image: str) -> ImageDescription:
+        """Describe an image. Raises ImageNotFound, ImageNotActive or Unavailable."""
+        ...
 
 
 @runtime_checkable

@@ -67,6 +67,7 @@ def main(words: Sequence[str] | None = None) -> int:
 
 def _cloud(place: Path, *, services: bool) -> AbstractContextManager[Deployment]:
     config = "[DEFAULT]\nreclaim_instance_interval = 86400\n"  # deleted servers can be restored
+    config += "[simulated]\nassume_guest_agent = true\n"
     return deployment("postgresql", place, more=config) if services else one_process(place, config)
 
 

@@ -21,6 +21,8 @@ report_interval = 1
 metadata_proxy_shared_secret = {METADATA_SECRET}
 [api]
 metadata_cache_expiration = 0
+[simulated]
+assume_guest_agent = true
 """
 NOTIFICATIONS_CONFIG = """
 [oslo_messaging_notifications]

@@ -47,7 +47,11 @@ def names(client: ComputeClient, server: Any) -> list[str]:
 
 def on_volumes(client: ComputeClient, **properties: str) -> Any:
     disk = {"destination_type": "volume", "volume_size": 1}
-    root = disk | {"source_type": "image", "uuid": upload_image(client, **properties), "boot_index": 0}
+    root = disk | {
+        "source_type": "image",
+        "uuid": upload_image(client, hw_qemu_guest_agent="yes", **properties),
+        "boot_index": 0,
+    }
     return boot_bare(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
 
 

@@ -127,7 +127,7 @@ class Cloud:
     own_volumes: frozenset[str] = frozenset()
     hold_events: bool = False
     number: int = 0
-    hosts: SimulatedSettings = field(default_factory=SimulatedSettings)
+    hosts: SimulatedSettings = field(default_factory=lambda: SimulatedSettings(assume_guest_agent=True))
     agent_settings: AgentSettings = field(default_factory=lambda: AgentSettings(periodic_enable=False))
     options: dict[str, Any] = field(default_factory=dict)
 

@@ -33,6 +33,11 @@ OPTS = (
         "amd-sev, amd-sev-es, amd-sev-snp.",
     ),
     cfg.BoolOpt("tpm", default=False, help="Simulated hosts offer emulated TPMs, with every hw:tpm_secret_security."),
+    cfg.BoolOpt(
+        "assume_guest_agent", default=False,
+        help="Simulated guests accept new passwords and freeze their file systems even if their image lacks "
+        "hw_qemu_guest_agent=yes, which a libvirt host requires.",
+    ),
     cfg.IntOpt(
         "guest_cpu_load", default=50, min=0, max=100,
         help="Percentage of the time that each vCPU of a running simulated guest is busy, for compute_monitors.",

@@ -33,18 +33,23 @@ class Absent:
     names: the space-separated settings that concern it.
     when: the values that request it.
     is_requested: tests a guest for these values.
+    of_devices: the test depends on the devices that the host has claimed for the guest.
     """
 
     feature: str
     names: str
     when: str
     is_requested: Callable[[GuestSpec], object]
+    of_devices: bool = False
 
 
-def check(spec: GuestSpec) -> None:
-    """Raise GuestAborted if a guest requests an absent feature. Guests of earlier releases keep running without it."""
+def check(spec: GuestSpec, *, devices: bool = True) -> None:
+    """Raise GuestAborted if a guest requests an absent feature. Guests of earlier releases keep running without it.
+
+    devices: also check the devices that the host has claimed.
+    """
     for row in ABSENT if spec.strict else ():
-        if row.is_requested(spec):
+        if (devices or not row.of_devices) and row.is_requested(spec):
             raise GuestAborted(reason=f"The libvirt driver does not support {row.feature} ({row.when}).")
 
 
@@ -67,7 +72,7 @@ def _lacks_pci_device(vif: Vif) -> bool:
 ABSENT: Final = (
     Absent("hardware ports other than SR-IOV and vDPA functions", "binding:vnic_type",
            "a port's vnic_type is none of normal, direct, direct-physical, macvtap and vdpa, or it has no function",
-           lambda spec: any(map(_lacks_pci_device, spec.vifs))),
+           lambda spec: any(map(_lacks_pci_device, spec.vifs)), of_devices=True),
     Absent("Intel TDX", "", "the model of memory encryption is intel-tdx",
            lambda spec: get_encryption_model(spec) == "intel-tdx"),
     Absent("encrypted local disks",
@@ -77,7 +82,7 @@ ABSENT: Final = (
     Absent("persistent memory", "hw:pmem", "hw:pmem is set", lambda spec: read_setting(spec, "hw:pmem")),
     Absent("mediated devices of other providers", "resources:VGPU",
            "a VGPU is not from [devices] enabled_mdev_types, or Cyborg binds a mediated device without a UUID",
-           _lacks_mediated_device),
+           _lacks_mediated_device, of_devices=True),
     Absent("containers and paravirtualized guests", "hw_vm_mode", "hw_vm_mode is not hvm",
            lambda spec: read_setting(spec, "hw_vm_mode") not in (None, "hvm")),
 )

@@ -10,9 +10,9 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import astuple, dataclass, replace
-from functools import partial
-from typing import Any
+from dataclasses import astuple, replace
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -58,6 +58,9 @@ from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.virt.simulated.shell import Shell
 from kilonova.virt.simulated.store import Guest, GuestStore, Incident
 
+if TYPE_CHECKING:
+    from kilonova.virt.simulated.refusals import Refusals
+
 LOG = logging.getLogger(__name__)
 
 _NAMESPACE = "7b1f4c0e-52a4-5f0f-9f3c-0d5a6a2f6f11"  # node uuids derive from it and the host's name; never change it
@@ -67,21 +70,14 @@ _OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
 POLL_INTERVAL = 0.2  # seconds between polls for incidents that another process has injected
 
 
-@dataclass(frozen=True, slots=True)
-class _TargetState:
-    """A target power state: its `core.states` constant, and whether a stopped guest can reach it."""
-
-    number: int
-    from_off: bool
-
-
-_TARGETS: Mapping[str, _TargetState] = {
-    "running": _TargetState(states.RUNNING, True),
-    "paused": _TargetState(states.POWER_PAUSED, False),
-    "suspended": _TargetState(states.POWER_SUSPENDED, False),
-    "shutdown": _TargetState(states.SHUTDOWN, True),
-    "reboot-soft": _TargetState(states.RUNNING, True),
+_TARGETS: Mapping[str, tuple[int, bool]] = {
+    "running": (states.RUNNING, True),
+    "paused": (states.POWER_PAUSED, False),
+    "suspended": (states.POWER_SUSPENDED, False),
+    "shutdown": (states.SHUTDOWN, True),
+    "reboot-soft": (states.RUNNING, True),
 }
+"""For each power target: its `core.states` constant, and whether a stopped guest can reach it."""
 
 
 class SimulatedDriver:
@@ -115,6 +111,12 @@ class SimulatedDriver:
         self.look_each = POLL_INTERVAL
         self._closing = threading.Event()
         self._watchers: list[PeriodicTasks] = []
+
+    @cached_property
+    def _refusals(self) -> Refusals:
+        from kilonova.virt.simulated.refusals import Refusals  # a cloud starts without the libvirt driver's modules
+
+        return Refusals(self._sources, assume_agent=self._settings.assume_guest_agent)
 
     def capabilities(self) -> frozenset[str]:
         return list_capabilities(
@@ -186,7 +188,12 @@ class SimulatedDriver:
         known = self._store.get(host, guest.uuid)
         if known is not None and known.power_state not in _OFF:
             return _to_guest_state(known)
+        if known is None and not guest.existing:
+            self._refusals.check_new(guest)
         return self._boot(host, guest, known, paused=paused)
+
+    def validate(self, host: str, guest: GuestSpec) -> None:
+        self._refusals.check_hardware(guest)
 
     def _boot(
         self, host: str, guest: GuestSpec, known: Guest | None, *, paused: bool = False, rescue: str | None = None
@@ -215,15 +222,15 @@ class SimulatedDriver:
         guest = self._get_guest(host, server)
         if boots not in (None, guest.boots):  # it was restarted meanwhile, which takes precedence
             return _to_guest_state(guest)
-        target = _TARGETS[state]
+        target, from_off = _TARGETS[state]
         off = guest.power_state in _OFF
-        if off and not target.from_off:
+        if off and not from_off:
             raise GuestNotRunning(server=server, state=state)
-        starts = state == "reboot-soft" or (off and target.number == states.RUNNING)
+        starts = state == "reboot-soft" or (off and target == states.RUNNING)
         if starts:
             guest = replace(guest, boots=guest.boots + 1, started_at=_now())
-        if starts or guest.power_state != target.number:
-            guest = replace(guest, power_state=target.number)
+        if starts or guest.power_state != target:
+            guest = replace(guest, power_state=target)
             self._store.update(guest)
         return _to_guest_state(guest)
 
@@ -249,6 +256,7 @@ class SimulatedDriver:
 
     def unpack(self, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
         self._begin("unpack", host, self._settings.delays.disk)
+        self._refusals.check_hardware(guest)
         cold_migration.unpack(self._store, host, guest, migration, packed)
 
     def activate(self, host: str, server: str, migration: str, version: Version) -> None:
@@ -264,6 +272,7 @@ class SimulatedDriver:
         known = self._store.get(host, guest.uuid)
         if known is not None and self._store.get_rescue_image(host, guest.uuid) == with_image.id:
             return _to_guest_state(known)
+        self._refusals.check_rescue(guest, with_image, device, bus)
         return self._boot(host, guest, known, rescue=with_image.id)
 
     def unrescue(self, host: str, guest: GuestSpec) -> GuestState:
@@ -277,15 +286,20 @@ class SimulatedDriver:
 
     def snapshot(self, host: str, server: str, image: str) -> None:
         self._begin("snapshot", host, self._settings.delays.snapshot)
-        snapshots.upload(self._sources, self._get_guest(host, server), image)
+        self._refusals.check_snapshot(guest := self._get_guest(host, server))
+        snapshots.upload(self._sources, guest, image)
 
     def quiesce(self, host: str, server: str, on: bool) -> None:
         self._begin("order", host, 0.0)
-        snapshots.quiesce(self._store, self._get_guest(host, server), on)
+        guest = self._get_guest(host, server)
+        if on:
+            self._refusals.require_agent(guest.spec)
+        snapshots.quiesce(self._store, guest, on)
 
     # -- commands to the guest's operating system
 
     def set_password(self, host: str, server: str, password: str) -> None:
+        self._refusals.require_agent(self._get_guest(host, server).spec)
         self._run_in_guest(host, server, "the administrator's password was changed")
 
     def crash_dump(self, host: str, server: str) -> None:
@@ -346,6 +360,8 @@ class SimulatedDriver:
             guest = self._get_guest(host, server)
             disks = tuple(disk for disk in guest.spec.disks if disk.volume_id != device.volume_id)
             spec = msgspec.structs.replace(guest.spec, disks=(*disks, device) if present else disks)
+            if present:
+                self._refusals.check_hardware(spec)
             self._store.update(replace(guest, spec=spec))
         else:
             self._begin("vif", host, 0.0)
@@ -362,25 +378,11 @@ class SimulatedDriver:
             self._change_disk(host, server, old.volume_id, lambda known: new)
 
     def take_snapshot(self, host: str, server: str, volume: str, file: str) -> None:
-        self._set_active_file(host, server, volume, lambda _now: file)
+        self._change_disk(host, server, volume, partial(snapshots.set_active_file, lambda _now: file))
 
     def merge_snapshot(self, host: str, server: str, volume: str, file: str | None, into: str | None) -> None:
-        self._set_active_file(host, server, volume, lambda now: into if now == file else now)
-
-    def _set_active_file(self, host: str, server: str, volume: str, chosen: Callable[[str | None], str | None]) -> None:
-        """Change the file to which a guest writes a volume's data, to simulate a volume snapshot.
-
-        chosen: returns the new file name, given the current one.
-        """
-
-        def update(disk: Disk) -> Disk:
-            connection = disk.connection or {}
-            data = connection.get("data", {})
-            return msgspec.structs.replace(
-                disk, connection=connection | {"data": data | {"name": chosen(data.get("name"))}}
-            )
-
-        self._change_disk(host, server, volume, update)
+        merge = partial(snapshots.set_active_file, lambda now: into if now == file else now)
+        self._change_disk(host, server, volume, merge)
 
     def _change_disk(self, host: str, server: str, volume: str | None, changed: Callable[[Disk], Disk]) -> None:
         self._begin("disk", host, self._settings.delays.disk)

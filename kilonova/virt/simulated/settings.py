@@ -80,6 +80,7 @@ class SimulatedSettings:
     cpu_load: CpuLoad = field(default_factory=CpuLoad)
     named_hosts: tuple[str, ...] = option("simulated.named_hosts")
     copies: Mapping[str, tuple[HostIdentity, HostState]] | None = None
+    assume_guest_agent: bool = option("simulated.assume_guest_agent")
 
     def list_hosts(self) -> dict[str, Sizes]:
         """Return the size of each host by its name. Raises HardwareInvalid."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final
 
-from kilonova.bus.guest import Image
+import msgspec
+
+from kilonova.bus.guest import Disk, Image
 from kilonova.core import states
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.virt.driver import GuestUnharmed, ImageData, Sources
@@ -53,3 +56,13 @@ def quiesce(store: GuestStore, guest: Guest, on: bool) -> None:
         raise GuestUnharmed(reason=f"guest {guest.spec.uuid} is not running")
     if on != is_frozen(store, guest):
         store.append_console_line(guest.host, guest.spec.uuid, _FROZEN if on else _THAWED)
+
+
+def set_active_file(choose: Callable[[str | None], str | None], disk: Disk) -> Disk:
+    """Return a volume with another file for its data, to simulate a volume snapshot.
+
+    choose: returns the new file name, given the current one.
+    """
+    connection = disk.connection or {}
+    data = connection.get("data", {})
+    return msgspec.structs.replace(disk, connection=connection | {"data": data | {"name": choose(data.get("name"))}})

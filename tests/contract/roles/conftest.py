@@ -14,7 +14,8 @@ from tests.support.cloud import start_cloud
 @pytest.fixture(scope="module")
 def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accounts]:
     """One cloud for a module; the projects of the member and of the administrator have no quotas."""
-    with start_cloud(tmp_path_factory.mktemp("roles") / "state", hosts=3) as made:
+    config = "[simulated]\nassume_guest_agent = true\n"
+    with start_cloud(tmp_path_factory.mktemp("roles") / "state", hosts=3, config=config) as made:
         accounts = Accounts(made.transport)
         for service in ("compute", "network", "volume"):
             set_quotas(accounts, service, -1)

@@ -26,6 +26,7 @@ def cloud(directory: Path) -> Iterator[Path]:
     """Run a cloud in this process. The folder that it yields has tempest.conf."""
     config = scheduler_config()
     config += "[simulated]\nsnapshot_delay = 3\n"  # a test asks for a second image while the first is being saved
+    config += "assume_guest_agent = true\n"
     with start_cloud(directory / "cloud", hosts=HOSTS, port=free_port(), config=config) as made:
         _offer_bandwidth(made)
         server = create_http_server(made.cloud)

@@ -74,7 +74,7 @@ def harness(driver: SimulatedDriver, tmp_path: Path) -> DriverHarness:
     return DriverHarness(
         driver,
         HOST,
-        guest,
+        lambda: guest(image=Image("", {"hw_qemu_guest_agent": "yes"})),
         reopen=lambda: SimulatedDriver(path, hosts=2),
         disk=Disk(volume_id="v1", size=3),
         moved_disk=Disk(volume_id="v1", size=3, connection={"data": {"name": "elsewhere"}}),

@@ -68,6 +68,7 @@ def apply(rows: Iterable[Property], spec: GuestSpec, element: ET.Element) -> Non
         put(element, row.becomes, row.get_value(spec))
 
 
+NO_GUEST_AGENT: Final = "its image does not have the property hw_qemu_guest_agent=yes"
 BUSES: Final = one_of("virtio", "scsi", "sata", "ide", "usb")
 
 # fmt: off

@@ -15,6 +15,7 @@ from kilonova.core import clock, states
 from kilonova.core.image_properties import get_value, is_true
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -102,5 +103,5 @@ def _get_unavailable_reason(domain: Domain) -> str | None:
     if domains.get_power_state(domain) != states.RUNNING:
         return "the guest is not running"
     if (channel := domains.read_xml(domain).find(_CHANNEL)) is None:
-        return "its image does not have the property hw_qemu_guest_agent=yes"
+        return properties.NO_GUEST_AGENT
     return None if channel.get("state") == "connected" else "the QEMU guest agent does not run in the guest"

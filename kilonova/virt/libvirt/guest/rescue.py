@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-import dataclasses
-
-from msgspec.structs import replace
-
-from kilonova.bus.guest import Disk, GuestSpec, Image
-from kilonova.core import image_properties
+from kilonova.bus.guest import GuestSpec, Image
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestState, GuestUnharmed
 from kilonova.virt.guest_specs import get_shutdown_timeout
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.domain_xml import properties
-from kilonova.virt.libvirt.guest import domains, lifecycle, power
+from kilonova.virt.libvirt.guest import domains, lifecycle, power, rescue_hardware
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain
 from kilonova.virt.libvirt.storage import disks
-from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 
 def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
@@ -25,18 +18,16 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
     domain, directory = domains.find(host, guest.uuid), host.get_directory(guest.uuid)
     disks.require_existing(host, guest, directory)
     if domain is None or domains.read_record(domain).rescue_image != with_image.id:
-        spec = guest if device or bus or not guest.strict else _with_hardware_of(guest, with_image)
+        spec = rescue_hardware.choose_spec(guest, with_image, device, bus)
         try:
-            lifecycle.build_xml(
-                host, Record.from_spec(spec), [_set_rescue_device(Drive("rescue", "", disk=Disk("image")), device, bus)]
-            )
+            lifecycle.build_xml(host, Record.from_spec(spec), [rescue_hardware.plan_drive(device, bus)])
         except (GuestAborted, GuestFailed) as error:
             raise GuestUnharmed(reason=error.details["reason"]) from error
         with errors.translate(guest.uuid, GuestUnharmed):
             directory.claim(host.name)
             disks.delete_rescue(host, directory)
             drives = [
-                _set_rescue_device(drive, device, bus)
+                rescue_hardware.set_device(drive, device, bus)
                 for drive in disks.prepare_rescue(host, guest, with_image, directory)
             ]
         if domain is not None:
@@ -64,17 +55,3 @@ def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
 
 def _shut_down(host: Hypervisor, domain: Domain, guest: GuestSpec) -> None:
     power.shut_down(host, domain, get_shutdown_timeout(guest, host.settings.shutdown_timeout))
-
-
-def _with_hardware_of(guest: GuestSpec, image: Image) -> GuestSpec:
-    """Return the guest with the firmware and the device models that the system in another image needs."""
-    names = [name for row in properties.NEEDED_TO_BOOT for name in row.names.split() if ":" not in name]
-    values = {name: image_properties.get_value(image.properties, name) for name in names}
-    merged = guest.image.properties | values | {"architecture": None, image_properties.ADAPTER_TYPE: None}
-    return replace(guest, image=Image(guest.image.id, {name: v for name, v in merged.items() if v is not None}))
-
-
-def _set_rescue_device(drive: Drive, device: str | None, bus: str | None) -> Drive:
-    if drive.role != "rescue" or not (device or bus):
-        return drive
-    return dataclasses.replace(drive, device=device or drive.device, disk=replace(drive.disk, bus=bus))

@@ -14,31 +14,19 @@ from typing import Final
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.core.image_properties import get_boot_images, get_value
 from kilonova.disk_images import files, subprocesses
-from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.storage import disk_backends, image_cache
+from kilonova.virt.libvirt.storage import disk_backends, disk_layout, image_cache
 from kilonova.virt.libvirt.storage.ceph import ownership, versions
 from kilonova.virt.libvirt.storage.disk_backend import DiskBackend
+from kilonova.virt.libvirt.storage.disk_layout import SWAP
 from kilonova.virt.libvirt.storage.guest_files import RESCUE_FILES, ROOT_DISK, GuestDirectory
 from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 _CONFIG: Final = "disk.config"
 _SWAP_DISK: Final = "disk.swap"
-_SWAP: Final = "swap"
 _RESCUE: Final = ".rescue"
-_RESCUE_GB: Final = 16  # allowed size of a rescue image, even if the root disk is smaller
-_FORMATTERS: Final = {
-    "ext2": ("mkfs.ext2", "-qF", "-L"),
-    "ext3": ("mkfs.ext3", "-qF", "-L"),
-    "ext4": ("mkfs.ext4", "-qF", "-L"),
-    "xfs": ("mkfs.xfs", "-qf", "-L"),
-    "vfat": ("mkfs.vfat", "-n"),
-    "ntfs": ("mkfs.ntfs", "--force", "--fast", "--label"),
-    _SWAP: ("mkswap", "-L"),
-}
-"""The command that formats a blank disk. The label and the file follow."""
 _ISO_LABEL: Final = "config-2"
 _ISO_ROOT: Final = PurePosixPath("/")
 
@@ -49,12 +37,12 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
     The config drive is only listed: `write_config_drive` creates it when the addresses of the devices are known. Raises
     ImageRefused, GuestAborted, OSError, and the errors of `Sources`.
     """
-    root, drives = _find_local_root(spec), []
+    root, drives = disk_layout.find_local_root(spec), []
     if not (root or spec.config_drive or directory.backend or any(disk.source == "blank" for disk in spec.disks)):
         return []
     backend = _acquire(host, spec, directory)
     if root:
-        size = None if _is_iso(spec.image) else spec.root_gb * GIB or None
+        size = disk_layout.get_root_size(spec)
         drives.append(_prepare_from_image(backend, spec.image, root, ROOT_DISK, size, independent=spec.temporary_image))
         if size:
             backend.grow(ROOT_DISK, size)
@@ -86,7 +74,7 @@ def get_file_name(spec: GuestSpec, disk: Disk) -> str:
 
 def require_existing(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> None:
     """Raise GuestAborted if the root disk or an ephemeral disk is missing. Recreating it would hide the loss."""
-    needed = {ROOT_DISK: "root disk"} if _find_local_root(spec) else {}
+    needed = {ROOT_DISK: "root disk"} if disk_layout.find_local_root(spec) else {}
     needed |= {get_file_name(spec, disk): f"ephemeral disk {disk.device}" for disk in _list_ephemeral_disks(spec)}
     if needed:
         backend = disk_backends.open_backend(host, directory, disk_backends.choose(host, spec, directory))
@@ -97,7 +85,7 @@ def require_existing(host: Hypervisor, spec: GuestSpec, directory: GuestDirector
 
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
     """Create the rescue disk and its boot files, and a config drive with the rescue password."""
-    backend, limit = _acquire(host, spec, directory), max(spec.root_gb, _RESCUE_GB) * GIB
+    backend, limit = _acquire(host, spec, directory), disk_layout.get_rescue_limit(spec)
     root = _prepare_from_image(backend, image, Disk("image", image_id=image.id), ROOT_DISK + _RESCUE, limit)
     write_config_drive(host, spec, _RESCUE)
     return [
@@ -129,15 +117,6 @@ def _acquire(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Di
     return disk_backends.open_backend(host, directory, backend)
 
 
-def _find_local_root(spec: GuestSpec) -> Disk | None:
-    root = next((disk for disk in spec.disks if disk.boot_index == 0), Disk("image", boot_index=0))
-    return root if root.source == "image" and (root.image_id or spec.image.id) else None
-
-
-def _is_iso(image: Image) -> bool:
-    return image.properties.get("disk_format") == "iso"
-
-
 def _prepare_from_image(
     backend: DiskBackend, image: Image, disk: Disk, name: str, limit: int | None, *, independent: bool = False
 ) -> Drive:
@@ -146,7 +125,7 @@ def _prepare_from_image(
     else:
         backend.create_from_image(name, image.id or str(disk.image_id), limit, independent=independent)
     drive = backend.get_drive(name, "root", disk)
-    return replace(drive, device="cdrom", read_only=True) if _is_iso(image) else drive
+    return replace(drive, device="cdrom", read_only=True) if disk_layout.is_iso(image) else drive
 
 
 def _prepare_direct_boot(
@@ -156,15 +135,14 @@ def _prepare_direct_boot(
         path = directory.path / f"{role}{suffix}"
         if not path.exists():
             cached = image_cache.fetch(host, source, limit=2 * GIB)
-            if cached.stat().st_size > spec.memory_mb * MIB:  # QEMU would hold all of it in the host's memory
-                raise ImageRefused(why=f"its {role} is larger than the server's memory")
+            disk_layout.check_boot_file(spec, role, cached.stat().st_size)
             with files.create_atomically(path) as partial:
                 files.copy(cached, partial)
         yield Drive(role, str(path))
 
 
 def _list_ephemeral_disks(spec: GuestSpec) -> list[Disk]:
-    blank = [disk for disk in spec.disks if disk.source == "blank" and disk.format != _SWAP and disk.size]
+    blank = [disk for disk in spec.disks if disk.source == "blank" and disk.format != SWAP and disk.size]
     return sorted(blank, key=lambda disk: disk.device or "")
 
 
@@ -183,13 +161,13 @@ def _prepare_ephemeral(
 
 
 def _prepare_swap(spec: GuestSpec, directory: GuestDirectory, backend: DiskBackend) -> Iterator[Drive]:
-    disk = next((disk for disk in spec.disks if disk.source == "blank" and disk.format == _SWAP), None)
+    disk = next((disk for disk in spec.disks if disk.source == "blank" and disk.format == SWAP), None)
     size = (disk.size or 0) * MIB if disk else 0
     if (present := backend.get_size(_SWAP_DISK) if backend.exists(_SWAP_DISK) else 0) != size:
         if present:
             backend.delete(_SWAP_DISK)
         if size:
-            _format(backend, directory.path / _SWAP_DISK, size, _SWAP, _SWAP)
+            _format(backend, directory.path / _SWAP_DISK, size, SWAP, SWAP)
     if disk and size:
         yield backend.get_drive(_SWAP_DISK, "swap", disk)
 
@@ -200,11 +178,10 @@ def _list_config_drive(spec: GuestSpec, backend: DiskBackend, suffix: str = "") 
 
 
 def _format(backend: DiskBackend, path: Path, size: int, file_system: str, label: str) -> None:
-    if file_system not in _FORMATTERS:
-        raise GuestAborted(reason=f"the format of a blank disk is one of {', '.join(_FORMATTERS)}, not {file_system!r}")
+    formatter = disk_layout.get_formatter(file_system)
     with files.temporary_path(path, ".raw") as raw:
         files.grow(raw, size)
-        subprocesses.run(*_FORMATTERS[file_system], label, raw)
+        subprocesses.run(*formatter, label, raw)
         backend.create_from_file(path.name, raw)
 
 

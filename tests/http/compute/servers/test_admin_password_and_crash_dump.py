@@ -4,8 +4,25 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from tests.support.compute_client import ComputeClient
-from tests.support.resources import act, console, wait_for_latest_action, wait_for_status
+from tests.support.resources import (
+    act,
+    boot_bare,
+    console,
+    delete,
+    upload_image,
+    wait_for_latest_action,
+    wait_for_status,
+)
+
+
+@pytest.fixture
+def server(demo):
+    made = boot_bare(demo, imageRef=upload_image(demo, hw_qemu_guest_agent="yes"))
+    yield made
+    delete(demo, made["id"])
 
 
 def test_a_guest_gets_another_password(demo: ComputeClient, server: dict[str, Any]) -> None:
