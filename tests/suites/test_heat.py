@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from tests import rabbitmq
+from tests.deploy.temporary_databases import database_with_driver
 from tests.ports import free_port
 from tests.suites.environment import guarded
 from tests.suites.programs import Shell
@@ -48,9 +49,14 @@ def shell(cloud: CloudProcess, tmp_path: Path) -> Iterator[Shell]:
     port, settings = free_port(), tmp_path / "heat/etc/heat"
     shutil.copytree(HEAT / "etc/heat", settings)
     (tmp_path / "heat/bin").symlink_to(HEAT / "bin")
-    with rabbitmq.virtual_host() as broker, (tmp_path / "heat.log").open("w") as log:
+    with (
+        rabbitmq.virtual_host() as broker,
+        database_with_driver("mariadb", "pymysql") as database,
+        (tmp_path / "heat.log").open("w") as log,
+    ):
         page = PAGE.read_text().replace("8004", str(port)).replace("http://127.0.0.1:8774", cloud.url)
-        blocks = re.findall(r"```(?:sh|ini)\n(.*?) *```", re.sub(r"rabbit://\S+", broker, page), re.DOTALL)
+        page = re.sub(r"mysql\+pymysql://\S+", database, re.sub(r"rabbit://\S+", broker, page))
+        blocks = re.findall(r"```(?:sh|ini)\n(.*?) *```", page, re.DOTALL)
         accounts, configuration, start = map(textwrap.dedent, blocks)
         Shell(tmp_path, guarded(HOME=tmp_path), cloud.run("env", "--admin"))("sh", "-ec", accounts)
         (settings / "heat.conf").write_text(configuration)
