@@ -65,7 +65,8 @@ start_keystone() {
     once keystone-keys "${manage[@]}" fernet_setup --keystone-user root --keystone-group root
     once keystone-admin "${manage[@]}" bootstrap --bootstrap-password "$PASSWORD" --bootstrap-region-id RegionOne \
         --bootstrap-public-url "$OS_AUTH_URL" --bootstrap-internal-url "$OS_AUTH_URL"
-    serve keystone 5000 keystone.conf keystone.wsgi.api:application \
+    # Keystone keeps a request's token in its middleware, so with several threads a request can get another's roles.
+    serve keystone 5000 keystone.conf keystone.wsgi.api:application --threads 1 \
         --certfile "$ETC/controller.pem" --keyfile "$ETC/controller.key"
     await_api keystone "$OS_AUTH_URL"
 }
