@@ -88,7 +88,7 @@ class ImageVerifier:
 
         try:
             return x509.load_der_x509_certificate(self.keys.read(secret, public=True))
-        except ValueError:
+        except (ValueError, x509.InvalidVersion):
             raise KeyUnreadable(reason=f"secret {secret} is not an X.509 certificate") from None
 
     def _check_chain(self, certificate: x509.Certificate, trusted: Sequence[str]) -> None:

@@ -62,7 +62,11 @@ def load(
     for group, options in APPLICATIONS[application].items():
         conf.register_opts(add_deprecated_names(group, options), group=None if group == "DEFAULT" else group)
         defaults |= {f"{group}.{option.dest}": option.default for option in options}
-    conf([], project="kilonova", default_config_files=paths, default_config_dirs=[])
+    try:
+        conf([], project="kilonova", default_config_files=paths, default_config_dirs=[])
+        _ = conf.config_file, conf.config_dir
+    except cfg.NoSuchOptError as error:  # oslo.config's own options fail so for a $ in their values
+        raise ConfigError(f"[DEFAULT] {error.opt_name} cannot be used: a $ in its value refers to no option.") from None
     if application == "compute":
         conf.set_default("host", socket.gethostname())
         conf.set_default("my_ip", _detect_my_ip())
@@ -75,7 +79,7 @@ def load(
         except ConfigError as error:
             errors[key] = str(error)
             group, _, name = key.partition(".")
-            conf.set_override(name, default, group=None if group == "DEFAULT" else group)
+            _fall_back(conf, None if group == "DEFAULT" else group, name, default)
     if invalid is not None:
         invalid.update(errors)
     elif errors:
@@ -95,6 +99,14 @@ def _check_reconcilers(assignments: Iterable[Assignment]) -> dict[str, str]:
         for line in assignments
         if line.group == "reconcilers" and line.name not in known
     }
+
+
+def _fall_back(conf: cfg.ConfigOpts, group: str | None, name: str, default: Any) -> None:
+    """Give an invalid option its default, or None if that only refers to another option, as `$listen` does."""
+    try:
+        conf.set_override(name, default, group=group)
+    except ValueError:
+        conf.set_override(name, None, group=group)
 
 
 def _override(conf: cfg.ConfigOpts, group: str | None, name: str, value: Any) -> None:

@@ -27,7 +27,7 @@ def check_levels(pairs: Iterable[str]) -> None:
     """Raise LoggingConfigInvalid unless each entry of `default_log_levels` is LOGGER=LEVEL."""
     for pair in pairs:
         level = pair.partition("=")[2].strip().upper()
-        if level not in logging.getLevelNamesMapping() and not level.isdecimal():
+        if level not in logging.getLevelNamesMapping() and not (level.isdecimal() and len(level) < 10):
             reason = f"{pair!r} is not a logger with a level, such as amqp=WARNING"
             raise LoggingConfigInvalid(where="[DEFAULT] default_log_levels", reason=reason)
 

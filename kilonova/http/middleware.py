@@ -245,7 +245,7 @@ class _CoreMiddleware:
             return None
         if length and chunked:
             return 400, "A request has either Content-Length or Transfer-Encoding, never both."
-        if length and not (length.isascii() and length.isdigit()):
+        if length and not (length.isascii() and length.isdigit() and len(length) < 100):
             return 400, "Content-Length is not a number."
         if length and int(length) <= self._max_body:
             return None

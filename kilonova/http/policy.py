@@ -320,8 +320,11 @@ def _compile_constant(check: Any) -> Compiled | None:
     """Compile a comparison of a literal with the target, such as `True:%(shared)s`; None for other checks."""
     try:
         literal = str(ast.literal_eval(check.kind))
-    except (ValueError, SyntaxError):
+    except ValueError:
         return None
+    except (SyntaxError, TypeError, OverflowError, MemoryError, RecursionError):  # oslo.policy would raise it each time
+        LOG.error("The policy check %.200s is malformed; it allows nobody", check)
+        return _deny
 
     def compare(ctx: Context, target: Target) -> bool:
         try:

@@ -57,7 +57,7 @@ def _read_manifest(backup: Path) -> dict[str, Any]:
         document = json.loads((backup / MANIFEST).read_text(encoding="utf-8"))
         files = {Path(name): file["sha256"] for name, file in document["files"].items()}
         header = {"format": int(document["format"]), "program": document["program"], "made_at": document["made_at"]}
-    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         raise BackupNotFound(path=str(backup), name=MANIFEST) from error
     if header["format"] > FORMAT:
         raise BackupTooNew(path=str(backup), program=header["program"])

@@ -50,5 +50,5 @@ def _check_heal(words: list[str]) -> None:
     if "--max-count" in names:
         at = names.index("--max-count")
         value = words[at].partition("=")[2] or (words[at + 1] if at + 1 < len(words) else "")
-        if not (value.isascii() and value.isdigit() and int(value)):
+        if not (value.isascii() and value.isdigit() and len(value) < 19 and int(value)):
             raise OptionsUnsupported(f"--max-count takes a number above 0, but got {value or 'nothing'}.")

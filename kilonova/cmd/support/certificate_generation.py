@@ -64,9 +64,15 @@ def parse_names_and_expiry(pem: bytes) -> tuple[list[str], datetime]:
 
 
 def is_self_signed(pem: bytes) -> bool:
-    """Return whether the last certificate of a PEM chain is self-signed, so that clients need it as their CA."""
-    last = x509.load_pem_x509_certificates(pem)[-1]
-    return last.issuer == last.subject
+    """Return whether the last certificate of a PEM chain is self-signed, so that clients need it as their CA.
+
+    It is False for a certificate that only OpenSSL can read, such as one labelled `TRUSTED CERTIFICATE`.
+    """
+    try:
+        last = x509.load_pem_x509_certificates(pem)[-1]
+        return last.issuer == last.subject
+    except (ValueError, x509.InvalidVersion):
+        return False
 
 
 def _create_builder(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:

@@ -97,4 +97,4 @@ def open_cells(conf: Any, api: Database) -> Iterator[Cells]:
 
 def parse_count(text: str) -> int | None:
     """Parse a number above 0, or return None. Nova has exit codes of its own for other values."""
-    return int(text) if text.isascii() and text.isdigit() and int(text) else None
+    return int(text) if text.isascii() and text.isdigit() and len(text) < 19 and int(text) else None

@@ -349,7 +349,7 @@ def _read_json(path: Path, name: str) -> dict[str, Any] | None:
         return None
     except OSError as error:
         raise StateDirUnusable(path=str(path), reason=_format_os_error(error)) from error
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise StateDirDamaged(path=str(path / name), reason=error) from error
     if not isinstance(document, dict):
         raise StateDirDamaged(path=str(path / name), reason="it is not an object")

@@ -63,6 +63,6 @@ def _parse_expressions(parts: dict[str, Any]) -> AddressPattern:
             raise ValueError(f"an address has no {name}, only {', '.join(_LARGEST)}")
         try:
             re.compile(expression)
-        except (re.error, TypeError):
+        except (re.error, TypeError, OverflowError, RecursionError):
             raise ValueError(f"the {name} of its address is not a regular expression in a string") from None
     return AddressPattern(tuple(parts.get(name, ".*") for name in _LARGEST))

@@ -163,6 +163,6 @@ def _parse_tag(key: str, value: Any) -> str:
         raise ValueError(f"{key} is not a string")
     if key == "dev_type" and value not in TYPES:
         raise ValueError(f"dev_type is none of {', '.join(TYPES)}")
-    if key == "numa_node" and not str(value).isdecimal():
+    if key == "numa_node" and not (str(value).isdecimal() and len(str(value)) < 10):
         raise ValueError("numa_node is not a number")
     return str(value)

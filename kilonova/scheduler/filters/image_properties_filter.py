@@ -16,7 +16,7 @@ from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
-_COMPARISON = re.compile(r"^\s*(<=|>=|==|!=|<|>)\s*([0-9]+(?:\.[0-9]+)*)\s*$")
+_COMPARISON = re.compile(r"^\s*(<=|>=|==|!=|<|>)\s*([0-9]{1,18}(?:\.[0-9]{1,18})*)\s*$")
 Version = tuple[int, ...]
 _COMPARE: dict[str, Callable[[Version, Version], bool]] = {
     "<": lambda a, b: a < b,

@@ -71,6 +71,12 @@ def test_a_custom_certificate_says_whether_clients_must_be_configured_to_trust_i
     assert given("--tls-cert", alone, "--tls-key", its_key).authority is None
 
 
+def test_a_certificate_that_only_openssl_reads_is_accepted(tmp_path: Path) -> None:
+    made = certificate.ensure_generated(tmp_path, "127.0.0.1")
+    made.file.write_text(made.file.read_text().replace(" CERTIFICATE", " TRUSTED CERTIFICATE"))
+    assert given("--tls-cert", str(made.file), "--tls-key", str(made.key)).authority is None
+
+
 def test_what_cannot_be_used_is_refused_before_the_start(tmp_path: Path) -> None:
     (tmp_path / "words").write_text("no certificate")
     with pytest.raises(certificate.CertificateUnusable, match="HTTPS cannot be served with"):

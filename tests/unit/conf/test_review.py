@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.cmd.main import main
 from kilonova.cmd.support.certificate_generation import generate
-from kilonova.conf.load import load
+from kilonova.conf.load import ConfigError, load
 from kilonova.conf.nova_options import FACTS
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import KEYS, PROCESSES
@@ -133,6 +133,12 @@ def test_a_probable_mistake_is_a_warning_with_its_line(write, text, end):
     assert warning.endswith(end)
 
 
+@pytest.mark.parametrize("name", ["config_source", "config_file", "config_dir"])
+def test_a_dollar_sign_in_an_option_of_oslo_config_is_refused(write, name):
+    with pytest.raises(ConfigError, match=f"{name} cannot be used"):
+        load([write(f"[DEFAULT]\n{name} = $none")])
+
+
 def test_the_options_of_any_plugin_and_section_for_credentials_are_applied(write):
     text = "[neutron]\nauth_section = login\n[login]\nauth_type = v3token\ntoken = a\n"
     text += "[glance]\nauth_type = admin_token\nendpoint = b"
@@ -146,6 +152,11 @@ def test_the_options_of_any_plugin_and_section_for_credentials_are_applied(write
         ("[neutron]\nmetadata_proxy_shared_secret = top${hidden.x}", "write $$ for a dollar sign"),
         ("[DEFAULT]\nstate_path = $state_path/a", "refers to itself"),
         ("[DEFAULT]\ndebug = perhaps", "'perhaps'"),
+        ("[prometheus]\nconductor_host = no host", "not a valid host"),
+        pytest.param(
+            f"[DEFAULT]\ndefault_log_levels = a={'9' * 5000}", "is not a logger with a level", id="long level"
+        ),
+        ('[pci]\ndevice_spec = {"address": {"bus": "a{99999999999999999999}"}}', "not a regular expression"),
         ("[keystone_authtoken]\ninsecure = flase", "'flase'"),
         ("[quota]\ncores = 20 # enough", "a comment needs a line of its own"),
         ("[DEFAULT]\ndefault_log_levels = amqp=LOUD", "is not a logger with a level"),

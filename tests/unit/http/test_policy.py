@@ -127,6 +127,12 @@ def test_a_rule_that_refers_to_itself_allows_nobody(tmp_path: Path) -> None:
     assert policy.allowed("x", contexts()[0], {}) is False
 
 
+@pytest.mark.parametrize("check", ["1a:x", "{[]}:x", "a-:x"])
+def test_a_malformed_check_allows_nobody(tmp_path: Path, check: str) -> None:
+    policy = build_policy(tmp_path, f'"admin_api": "{check}"')
+    assert not policy.allowed("admin_api", Context(roles=["admin"]), {})
+
+
 def test_a_default_target_is_the_callers_own_project(tmp_path: Path) -> None:
     member = Context(user_id="u", project_id="p", roles=["member"], overwrite=False)
     policy = build_policy(tmp_path)

@@ -140,6 +140,7 @@ def test_every_named_capability_can_be_read() -> None:
         ({"hypervisor_version_requires": "==8.2.2"}, True),
         ({"img_hv_requested_version": "!=8.2.2"}, False),
         ({"img_hv_requested_version": "new"}, False),
+        ({"img_hv_requested_version": ">=" + "9" * 5000}, False),
         ({"hw_maxphysaddr_bits": 48}, True),  # the host does not say
     ],
 )
