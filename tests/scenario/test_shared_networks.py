@@ -18,7 +18,7 @@ def test_a_project_boots_on_a_network_that_is_shared_with_it(tmp_path: Path, clo
 
         create_aggregate(admin, "east", "sim-0001", availability_zone="east")
         network = create("/networks", "network", name="lent", availability_zone_hints=["east"])
-        pool = create("/subnetpools", "subnetpool", prefixes=["10.64.0.0/16"], default_prefixlen=24)
+        pool = create("/subnetpools", "subnetpool", name="pool", prefixes=["10.64.0.0/16"], default_prefixlen=24)
         create("/subnets", "subnet", network_id=network, subnetpool_id=pool, ip_version=4)
         policy = {"object_type": "network", "object_id": network, "action": "access_as_shared"}
         create("/rbac-policies", "rbac_policy", target_tenant=demo.project, **policy)

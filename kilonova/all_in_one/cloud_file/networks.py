@@ -13,7 +13,7 @@ from kilonova.all_in_one.cloud_file.network_writer import Writer, get_given
 from kilonova.all_in_one.cloud_file.requests import blame
 from kilonova.conf.cloud_file import CloudFile, Network, Router, Subnet
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.network import routers, tables
+from kilonova.embedded.network import router_interfaces, routers, tables
 from kilonova.embedded.network.api_conventions import INTERNAL_ROLES, NetworkContext
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.routers import ROUTER
@@ -106,6 +106,6 @@ def _ensure_router(writer: Writer, router: Router, owner: str) -> None:
     for name in router.subnets:
         if (subnet := writer.resolve(SUBNET, name, {}, router, "subnets")["id"]) not in connected:
             with blame(file, router, "subnets"):
-                routers.connect_subnet(c, writer.caller, row, subnet)
+                router_interfaces.connect_subnet(c, writer.caller, row, subnet)
     with blame(file, router, "routes"):
         writer.update(ROUTER, row, get_given(router, "routes"))

@@ -8,7 +8,7 @@ from typing import Final
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors, sharing
 from kilonova.embedded.network.api_conventions import CONVENTIONS, NAME, STANDARD, Op, Request, change_resource
-from kilonova.embedded.network.field_types import CIDR, List
+from kilonova.embedded.network.field_types import CIDR, SUBNET_CIDR, List
 from kilonova.embedded.network.tables import address_groups, rules
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource
 from kilonova.embedded.resource.handlers import render_one
@@ -16,7 +16,7 @@ from kilonova.http.fields import Field, Obj
 from kilonova.sql.connection import Connection
 
 _MAX_ADDRESSES: Final = 1000
-_ADDRESSES: Final = List(CIDR, _MAX_ADDRESSES, merge=True)
+_ADDRESSES: Final = List(SUBNET_CIDR, _MAX_ADDRESSES)
 
 
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
@@ -48,7 +48,7 @@ def _add_addresses(added: list[str], c: Connection, caller: Caller, row: Row) ->
 def _remove_addresses(removed: list[str], c: Connection, caller: Caller, row: Row) -> Row:
     if absent := sorted(set(removed) - set(row["addresses"])):
         raise errors.AddressesNotFound(id=row["id"], addresses=", ".join(absent))
-    return {"addresses": [address for address in row["addresses"] if address not in removed]}
+    return {"addresses": sorted(set(row["addresses"]) - set(removed))}
 
 
 _CHANGES: Final = {"add_addresses": _add_addresses, "remove_addresses": _remove_addresses}
@@ -59,7 +59,7 @@ def _change_addresses(action: str, req: Request) -> Row:
     return render_one(req, ADDRESS_GROUP, row)
 
 
-_BODY = Obj(Field("addresses", _ADDRESSES, required=True))
+_BODY = Obj(Field("addresses", List(CIDR, _MAX_ADDRESSES, merge=True), required=True))
 OPS: Final = tuple(
     Op("PUT", f"/v2.0/address-groups/{{id}}/{action}", partial(_change_addresses, action), body=_BODY, errors=(412,))
     for action in _CHANGES

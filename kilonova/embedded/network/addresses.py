@@ -15,6 +15,7 @@ import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors
+from kilonova.embedded.network.device_owners import ROUTER_INTERFACE
 from kilonova.embedded.network.tables import ALLOCATIONS, SUBNETS, allocations, subnets
 from kilonova.sql.connection import Connection
 
@@ -67,21 +68,29 @@ def build_default_pools(network: Network, gateway: str | None) -> list[dict[str,
 
 
 def check_pools(network: Network, pools: Sequence[dict[str, str]], gateway: str | None) -> None:
-    """Raise InvalidAllocationPool for pools that overlap or lie outside the CIDR.
-
-    Raises GatewayConflictWithAllocationPools if a pool contains the gateway.
-    """
+    """Raise Neutron's error for pools that descend, lie outside the CIDR, overlap, or contain the gateway."""
     low, high = get_host_range(network)
-    spans = sorted(_to_ranges(pools))
-    for pool, (start, end) in zip(pools, _to_ranges(pools), strict=True):
-        same = all(ipaddress.ip_address(pool[side]).version == network.version for side in ("start", "end"))
-        if not same or not low <= start <= end <= high:
-            raise errors.InvalidAllocationPool(**pool, reason=f"it must lie in {network}, start before end")
-        if gateway and start <= int(ipaddress.ip_address(gateway)) <= end:
-            raise errors.GatewayConflictWithAllocationPools(ip=gateway)
-    for (_, end), (start, _) in itertools.pairwise(spans):
-        if start <= end:
-            raise errors.InvalidAllocationPool(start=pools[0]["start"], end=pools[-1]["end"], reason="pools overlap")
+    spans = _to_ranges(pools)
+    for pool, (start, end) in zip(pools, spans, strict=True):
+        if start > end or any(ipaddress.ip_address(side).version != network.version for side in pool.values()):
+            raise errors.InvalidAllocationPool(**pool, cidr=network)
+        if start < low or end > high:
+            raise errors.OutOfBoundsAllocationPool(**pool, cidr=network)
+    if any(start <= end for (_, end), (start, _) in itertools.pairwise(sorted(spans))):
+        raise errors.OverlappingAllocationPools(cidr=network)
+    if gateway and is_in_pools({"allocation_pools": pools}, gateway):
+        raise errors.GatewayConflictWithAllocationPools(ip=gateway)
+
+
+def is_in_pools(subnet: Row, address: str) -> bool:
+    """Return whether an address lies in an allocation pool of a subnet."""
+    number = int(ipaddress.ip_address(address))
+    return any(start <= number <= end for start, end in _to_ranges(subnet["allocation_pools"]))
+
+
+def is_automatic(subnet: Row) -> bool:
+    """Return whether the addresses of a subnet are derived from MAC addresses, as with SLAAC."""
+    return subnet["ipv6_address_mode"] in AUTOMATIC_MODES or subnet["ipv6_ra_mode"] in AUTOMATIC_MODES
 
 
 def _to_ranges(pools: Iterable[dict[str, str]]) -> list[tuple[int, int]]:
@@ -94,90 +103,80 @@ def list_subnets(c: Connection, network_id: str, *, lock: bool = False) -> list[
     return [dict(row) for row in result.mappings()]
 
 
-def choose(
-    c: Connection,
-    network_id: str,
-    mac: str,
-    requested: Sequence[FixedIp] | None,
-    held: Sequence[FixedIp] = (),
-    versions: tuple[int, ...] = (4, 6),
-    owner: str = "",
-) -> list[FixedIp]:
-    """Choose a port's fixed IPs: the requested ones, or by default one per IP version in `versions`.
+def choose(c: Connection, port: Row, held: Sequence[FixedIp] = (), versions: tuple[int, ...] = (4, 6)) -> list[FixedIp]:
+    """Choose the addresses for a port's `fixed_ips`: the requested ones, or for None one per IP version in `versions`.
 
+    Unless it is a router's interface, the port also gets an address in each automatic subnet.
     held: the port's current addresses, which may be requested again.
-    owner: the port's `device_owner`, which the service types of a subnet must allow unless the subnet is requested.
-    Writes only the subnets' search cursors. Raises IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork,
-    InvalidIpForSubnet or SubnetNotFound.
+    Writes only the subnets' search cursors. Raises Neutron's error for an address that is invalid or not available.
     """
+    network_id, owner = port["network_id"], port["device_owner"]
     network_subnets = list_subnets(c, network_id, lock=True)
-    if requested is None:
-        candidates = [row for row in network_subnets if row["ip_version"] in versions]
-        return _choose_per_version(c, network_id, _select_by_service_type(network_id, candidates, owner), mac)
-    chosen: list[FixedIp] = []
-    free = [fixed for fixed in held if fixed not in requested]
-    for requested_ip in requested:
-        if "ip_address" in requested_ip:
-            chosen.append(_check_requested_ip(c, network_id, network_subnets, requested_ip, held))
-            continue
-        subnet = next((row for row in network_subnets if row["id"] == requested_ip.get("subnet_id")), None)
-        if subnet is None:
-            raise errors.SubnetNotFound(id=requested_ip.get("subnet_id"))
-        reused = next((fixed for fixed in free if fixed["subnet_id"] == subnet["id"]), None)
-        if reused is not None:
+    usable = [row for row in network_subnets if owner in (row["service_types"] or ())]
+    usable += [row for row in network_subnets if not row["service_types"]]
+    if port["fixed_ips"] is not None:
+        chosen = _choose_requested(c, port, network_subnets, held)
+    elif network_subnets and not usable:
+        raise errors.IpAddressGenerationFailureNoMatchingSubnet(network=network_id, owner=owner)
+    else:
+        families = ([row for row in usable if row["ip_version"] == one and not is_automatic(row)] for one in versions)
+        chosen = [_choose_free_ip(c, network_id, family) for family in families if family]
+    named = {fixed["subnet_id"] for fixed in chosen}
+    wanted = {fixed.get("subnet_id") for fixed in port["fixed_ips"] or ()} | {row["id"] for row in usable}
+    automatic = [row for row in network_subnets if is_automatic(row) and row["id"] in wanted - named]
+    return chosen + [derive_address(row, port) for row in automatic if owner != ROUTER_INTERFACE]
+
+
+def _choose_requested(c: Connection, port: Row, network_subnets: list[Row], held: Sequence[FixedIp]) -> list[FixedIp]:
+    by_id, chosen = {row["id"]: row for row in network_subnets}, []
+    free = [fixed for fixed in held if all(one.get("ip_address") != fixed["ip_address"] for one in port["fixed_ips"])]
+    for requested in port["fixed_ips"]:
+        if (key := requested.get("subnet_id")) and key not in by_id:
+            if subnets.get(c, key) is None:
+                raise errors.SubnetNotFound(id=key)
+            raise errors.InvalidInput(reason=f"subnet {key} is not on network {port['network_id']}")
+        if "ip_address" in requested:
+            chosen.append(_check_requested_ip(c, port, [by_id[key]] if key else network_subnets, requested, held))
+        elif reused := next((fixed for fixed in free if fixed["subnet_id"] == key), None):
             free.remove(reused)
-        chosen.append(reused or _choose_free_ip(c, network_id, [subnet], mac))
+            chosen.append(reused)
+        elif port["device_owner"] == ROUTER_INTERFACE or not is_automatic(by_id[key]):
+            chosen.append(_choose_free_ip(c, port["network_id"], [by_id[key]]))
     if len({fixed["ip_address"] for fixed in chosen}) < len(chosen):  # a subnet has fewer free ones than requested
-        raise errors.IpAddressGenerationFailure(network=network_id)
+        raise errors.IpAddressGenerationFailure(network=port["network_id"])
     return chosen
 
 
-def _select_by_service_type(network_id: str, candidates: list[Row], owner: str) -> list[Row]:
-    """Return the subnets that are reserved for this device owner, and then those without service types."""
-    reserved = [row for row in candidates if owner in (row["service_types"] or ())]
-    usable = reserved + [row for row in candidates if not row["service_types"]]
-    if candidates and not usable:
-        raise errors.IpAddressGenerationFailure(
-            f"No subnet of network {network_id} has a service type for the device owner '{owner}'."
-        )
-    return usable
-
-
-def _choose_per_version(c: Connection, network_id: str, network_subnets: list[Row], mac: str) -> list[FixedIp]:
-    managed = [row for row in network_subnets if row["ipv6_address_mode"] not in AUTOMATIC_MODES]
-    chosen = []
-    for version in (4, 6):
-        family = [row for row in managed if row["ip_version"] == version]
-        if family:
-            chosen.append(_choose_free_ip(c, network_id, family, mac))
-    return chosen + [_choose_free_ip(c, network_id, [row], mac) for row in network_subnets if row not in managed]
+def _is_host(address: Address, subnet: Row, owner: str) -> bool:
+    """Return whether a port can have an address. A router can have the first in IPv6, which is the default gateway."""
+    network = ipaddress.ip_network(subnet["cidr"])
+    low, high = get_host_range(network)
+    return address in network and ((network.version == 6 and owner == ROUTER_INTERFACE) or low <= int(address) <= high)
 
 
 def _check_requested_ip(
-    c: Connection, network_id: str, network_subnets: list[Row], requested_ip: FixedIp, held: Sequence[FixedIp]
+    c: Connection, port: Row, candidates: list[Row], requested: FixedIp, held: Sequence[FixedIp]
 ) -> FixedIp:
-    address = ipaddress.ip_address(requested_ip["ip_address"])
-    named = [row for row in network_subnets if requested_ip.get("subnet_id") in (None, row["id"])]
-    subnet = next((row for row in named if address in ipaddress.ip_network(row["cidr"])), None)
+    address = ipaddress.ip_address(requested["ip_address"])
+    subnet = next((row for row in candidates if _is_host(address, row, port["device_owner"])), None)
+    if subnet is None and "subnet_id" in requested:
+        raise errors.InvalidIpForSubnet(ip=str(address), subnet=requested["subnet_id"])
     if subnet is None:
-        if "subnet_id" not in requested_ip:
-            raise errors.InvalidIpForNetwork(ip=str(address), network=network_id)
-        if not named:
-            raise errors.SubnetNotFound(id=requested_ip["subnet_id"])
-        raise errors.InvalidIpForSubnet(ip=str(address), subnet=requested_ip["subnet_id"])
-    low, high = get_host_range(ipaddress.ip_network(subnet["cidr"]))
-    if not low <= int(address) <= high:
-        raise errors.InvalidIpForSubnet(ip=str(address), subnet=subnet["id"])
+        raise errors.InvalidIpForNetwork(ip=str(address), network=port["network_id"])
     fixed_ip = {"subnet_id": subnet["id"], "ip_address": str(address)}
-    if fixed_ip not in held and allocations.find(c, {"subnet_id": subnet["id"], "key": to_sort_key(address)}):
-        raise errors.IpAddressInUse(ip=str(address), network=network_id)
+    if fixed_ip in held:
+        return fixed_ip
+    is_derived = is_automatic(subnet) and port["device_owner"] != ROUTER_INTERFACE
+    if is_derived and fixed_ip != derive_address(subnet, port):
+        raise errors.AllocationOnAutoAddressSubnet(ip=str(address), subnet=subnet["id"])
+    # Neutron allocates a derived address by itself, and then finds it taken.
+    if is_derived or allocations.any(c, {"subnet_id": subnet["id"], "key": to_sort_key(address)}):
+        raise errors.IpAddressAlreadyAllocated(ip=str(address), subnet=subnet["id"])
     return fixed_ip
 
 
-def _choose_free_ip(c: Connection, network_id: str, family: list[Row], mac: str) -> FixedIp:
+def _choose_free_ip(c: Connection, network_id: str, family: list[Row]) -> FixedIp:
     for subnet in family:
-        if subnet["ipv6_address_mode"] in AUTOMATIC_MODES:
-            return {"subnet_id": subnet["id"], "ip_address": str(derive_eui64_address(subnet["cidr"], mac))}
         number = _find_next_free(c, subnet)
         if number is not None:
             subnet["next_key"] = to_sort_key(number + 1)
@@ -185,6 +184,17 @@ def _choose_free_ip(c: Connection, network_id: str, family: list[Row], mac: str)
             kind: Any = ipaddress.IPv4Address if subnet["ip_version"] == 4 else ipaddress.IPv6Address
             return {"subnet_id": subnet["id"], "ip_address": str(kind(number))}
     raise errors.IpAddressGenerationFailure(network=network_id)
+
+
+def derive_address(subnet: Row, port: Row) -> FixedIp:
+    """Return the address of a port in an automatic subnet."""
+    return {"subnet_id": subnet["id"], "ip_address": str(derive_eui64_address(subnet["cidr"], port["mac_address"]))}
+
+
+def is_derived_from(fixed_ip: FixedIp, mac: str) -> bool:
+    """Return whether a requested or held address is the one that SLAAC derives from a MAC address."""
+    address = ipaddress.ip_address(fixed_ip.get("ip_address", "::"))
+    return address.version == 6 and int(address) % 2**64 == int(derive_eui64_address("::/64", mac))
 
 
 def _find_next_free(c: Connection, subnet: Row) -> int | None:

@@ -8,16 +8,12 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-import sqlalchemy as sa
-
 from kilonova.core import clock
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event
-from kilonova.embedded.list_queries import Conditions, condition, match_columns
-from kilonova.embedded.network import errors, quotas
-from kilonova.embedded.network.field_types import FLAG, PROJECT, TEXT
-from kilonova.embedded.network.tag_filters import TAG_FILTERS, filter_by_tags
-from kilonova.embedded.resource import crud, lists
+from kilonova.embedded.network import errors, field_types, listing, quotas
+from kilonova.embedded.network.field_types import PROJECT, TEXT
+from kilonova.embedded.resource import crud
 from kilonova.embedded.resource.definition import (
     REQUIRED,
     WRITERS,
@@ -25,18 +21,15 @@ from kilonova.embedded.resource.definition import (
     Caller,
     Conventions,
     Resource,
-    Search,
     When,
     get_caller,
 )
-from kilonova.embedded.resource.handlers import parse_fields
 from kilonova.embedded.resource.policy import RolePolicy
 from kilonova.http import operation
 from kilonova.http.validate import BodyInvalid
 from kilonova.http.views import Getter
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
-from kilonova.sql.paging import Keys
 
 ADMINS, MANAGERS, SERVICES, SERVICES_ONLY = "administrators", "managers", "services", "services only"
 POLICY = RolePolicy(
@@ -54,6 +47,11 @@ POLICY = RolePolicy(
 
 INTERNAL_ROLES = frozenset(("admin", "service"))
 """The roles that the service uses when it creates resources on its own behalf."""
+
+
+def is_internal(caller: Caller) -> bool:
+    """Return whether the service acts on its own behalf, and not for a request."""
+    return caller.roles is INTERNAL_ROLES
 
 
 @dataclass(frozen=True)
@@ -85,7 +83,7 @@ Request = operation.Request[NetworkContext, Any]
 # -- who may change a resource -----------------------------------------------------------------------------------
 
 
-def require_writer(caller: Caller, resource: Resource) -> None:
+def require_writer(caller: Caller, resource: Resource, row: Row | None = None) -> None:
     """Raise PolicyNotAuthorized if the caller has read-only access."""
     if caller.roles.isdisjoint(WRITERS) and not caller.manages_all(resource):
         raise errors.PolicyNotAuthorized(action=f"changing a {resource.name}")
@@ -107,17 +105,22 @@ def check_revision(caller: Caller, row: Row) -> None:
         return
     match = _IF_MATCH.fullmatch(caller.if_match or "")
     if match is None or "revision_number" not in row:
-        raise errors.HTTPBadRequest("If-Match takes revision_number=N, for a resource that has revisions.")
+        raise errors.BadRequest("If-Match takes revision_number=N, for a resource that has revisions.")
     if int(match[1]) != row["revision_number"]:
         raise errors.RevisionNumberConstraintFailed(expected=int(match[1]), current=row["revision_number"])
 
 
-_IF_MATCH = re.compile(r'"?revision_number=([0-9]{1,18})"?')
+_IF_MATCH = re.compile(r'"?revision_number=(-?[0-9]{1,18})"?')
+
+
+def build_revision(row: Row, changes: Row) -> Row:
+    """Return changes to a resource, with those that make them its next revision."""
+    return changes | {"updated_at": clock.utcnow(), "revision_number": row["revision_number"] + 1}
 
 
 def store_revision(c: Connection, resource: Resource, row: Row, changes: Row) -> Row:
     """Store changes to a locked resource as its next revision, and return the new row."""
-    changes = changes | {"updated_at": clock.utcnow(), "revision_number": row["revision_number"] + 1}
+    changes = build_revision(row, changes)
     resource.rows.update(c, row["id"], changes)
     return row | changes
 
@@ -152,6 +155,8 @@ def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row
     unknown = sorted(str(name) for name in body if name not in resource.named)
     if unknown:
         raise errors.HTTPBadRequest(f"Unrecognized attribute(s) '{', '.join(unknown)}'.")
+    if {"project_id", "tenant_id"} <= body.keys() and body["project_id"] != body["tenant_id"]:
+        raise errors.HTTPBadRequest("project_id and tenant_id do not match.")
     values = {}
     for name, raw_value in body.items():
         attribute = resource.named[name]
@@ -191,76 +196,6 @@ def _complete(resource: Resource, caller: Caller, values: Row) -> Row:
     return values | {"project_id": owner}
 
 
-# -- lists -------------------------------------------------------------------------------------------------------
-
-_LIST_PARAMETERS = frozenset(("fields", "limit", "marker", "sort_key", "sort_dir", "page_reverse"))
-
-
-def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Build the search for a list request; every stored attribute is a filter.
-
-    Raises HTTPBadRequest for an unknown query parameter.
-    """
-    where: Row = {}
-    conditions = Conditions(values={"me": caller.project_id})
-    for name, values in req.query.items():
-        attribute = resource.named.get(name)
-        if name in resource.filters:
-            conditions &= resource.filters[name](values)
-        elif name in TAG_FILTERS and "tags" in resource.named:
-            conditions &= filter_by_tags(resource.rows.table, name, values)
-        elif (
-            attribute is not None
-            and attribute.stored
-            and not _has_column_type(resource, attribute, sa.JSON, sa.DateTime)
-        ):
-            where |= resource.rows.parse_filters({attribute.stored: values})
-        elif name not in _LIST_PARAMETERS:
-            raise errors.HTTPBadRequest(f"['{name}'] is invalid attribute for filtering")
-    if lists.get_query_value(req, "page_reverse", "false").lower() not in ("false", "0"):
-        raise errors.HTTPBadRequest("page_reverse is not supported: reverse sort_dir instead.")
-    size = lists.parse_query_int(req, "limit", errors.HTTPBadRequest)
-    return Search(
-        match_columns(where) & conditions,
-        _parse_order(req, resource),
-        size=min(size, lists.MAX_PAGE) if size else None,
-        marker=req.query.get("marker", (None,))[0],
-        fields=parse_fields(req),
-    )
-
-
-def filter_by_default(values: Sequence[str]) -> Conditions:
-    """Parse the list filter of an `is_default` column that holds true or null."""
-    return match_columns({"is_default": FLAG.read(values[-1]) or None})
-
-
-def match_nothing(values: Sequence[str]) -> Conditions:
-    """Return the list filter for an attribute that is null in every resource."""
-    return _NOTHING
-
-
-_NOTHING = condition("test", sa.false())
-
-
-def _has_column_type(resource: Resource, attribute: Attribute, *types: type[sa.types.TypeEngine[Any]]) -> bool:
-    return isinstance(resource.rows.table.c[attribute.stored].type, types)
-
-
-def _parse_order(req: Request, resource: Resource) -> Keys:
-    keys, directions = req.query.get("sort_key", ()), req.query.get("sort_dir", ())
-    if directions and len(directions) != len(keys):
-        raise errors.HTTPBadRequest("As many sort_dir as sort_key are needed.")
-    order = []
-    for key, direction in zip(keys, directions or ["asc"] * len(keys), strict=True):
-        attribute = resource.named.get(key)
-        if attribute is None or not attribute.stored or _has_column_type(resource, attribute, sa.JSON):
-            raise errors.HTTPBadRequest(f"['{key}'] is invalid attribute for sorting")
-        if direction not in ("asc", "desc"):
-            raise errors.HTTPBadRequest("sort_dir is asc or desc.")
-        order.append((attribute.stored, direction == "desc"))
-    return order
-
-
 # -- the declaration's common parts ------------------------------------------------------------------------------
 
 
@@ -270,8 +205,8 @@ def _build_time_getter(name: str) -> Getter:
 
 CONVENTIONS = Conventions(
     parse_body,
-    build_search,
-    lists.render_page,
+    listing.build_search,
+    listing.render_page,
     require_owner,
     require_owner,
     quotas.check,
@@ -291,7 +226,7 @@ STANDARD = (
     Attribute("revision_number"),
 )
 """Attributes of resources that have revisions."""
-NAME = Attribute("name", TEXT, "")
+NAME = Attribute("name", field_types.NAME, "")
 TAGS = Attribute("tags", default=[], get=lambda row, req: row["tags"] or [])
 """The `tags` attribute, which only the tags API can change."""
 NAMED = (*STANDARD, NAME, TAGS)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from kilonova.core.errors import NotFound
 from kilonova.embedded import error_formats
-from kilonova.embedded.database_access import Row, open_tables
+from kilonova.embedded.database_access import MarkerNotFound, Row, open_tables
 from kilonova.embedded.external_events import AppWithEvents, Notifier, Outbox
 from kilonova.embedded.network import (
     address_groups,
@@ -17,6 +18,7 @@ from kilonova.embedded.network import (
     errors,
     qos,
     quotas,
+    router_interfaces,
     routers,
     security_groups,
     subnet_pools,
@@ -24,7 +26,7 @@ from kilonova.embedded.network import (
     topology,
 )
 from kilonova.embedded.network.address_groups import ADDRESS_GROUP
-from kilonova.embedded.network.api_conventions import POLICY, NetworkContext, Op, Request
+from kilonova.embedded.network.api_conventions import INTERNAL_ROLES, POLICY, NetworkContext, Op, Request, parse_body
 from kilonova.embedded.network.floating_ips import FLOATING_IP
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.plugged_ports import list_recent_plug_events
@@ -75,6 +77,7 @@ EXTENSIONS: dict[str, str] = {
     "net-mtu-writable": "Network MTU (writable)",
     "network_availability_zone": "Network Availability Zone",
     "pagination": "Pagination support",
+    "port-mac-address-regenerate": "Neutron Port MAC address regenerate",
     "port-resource-request": "Port Resource Request",
     "port-resource-request-groups": "Port Resource Request Groups",
     "port-security": "Port Security",
@@ -89,6 +92,8 @@ EXTENSIONS: dict[str, str] = {
     "qos-port-network-policy": "QoS Port Network Policy",
     "qos-pps-minimum": "QoS minimum packet rate rules",
     "qos-rule-type-details": "Details of QoS rule types",
+    "quota-check-limit": "Quota engine limit check",
+    "quota-check-limit-default": "Quota engine limit check by default",
     "quota_details": "Quota details management support",
     "quotas": "Quota management support",
     "rbac-address-group": "Add address_group type to RBAC",
@@ -110,6 +115,7 @@ EXTENSIONS: dict[str, str] = {
     "standard-attr-timestamp": "Resource timestamps",
     "stateful-security-group": "Stateful security group",
     "subnet-dns-publish-fixed-ip": "Subnet DNS publish fixed IP",
+    "subnet-external-network": "Subnet belongs to an external network",
     "subnet-service-types": "Subnet service types",
     "subnet_allocation": "Subnet Allocation",
     "subnetpool-prefix-ops": "Subnet Pool Prefix Operations",
@@ -158,7 +164,8 @@ def _build_create_handler(resource: Resource) -> Handler:
 
     def handler(req: Request) -> Any:
         bodies = req.body.get(resource.plural)
-        if isinstance(bodies, list):
+        if bodies and isinstance(bodies, list):
+            bodies = [body.get(resource.name, body) if isinstance(body, dict) else body for body in bodies]
             rows = crud.create(get_caller(req), resource, bodies)
             return {resource.plural: resource.view.render_list(rows, req, "create")}
         if resource.name not in req.body:
@@ -168,12 +175,48 @@ def _build_create_handler(resource: Resource) -> Handler:
     return handler
 
 
+def _build_list_handler(resource: Resource) -> Handler:
+    list_page = handlers.build_list_handler(resource)
+
+    def handler(req: Request) -> Any:
+        try:
+            return list_page(req)
+        except MarkerNotFound as error:
+            raise resource.missing(id=req.query["marker"][0]) from error
+
+    return handler
+
+
+def _build_update_handler(resource: Resource) -> Handler:
+    update = handlers.build_update_handler(resource)
+
+    def handler(req: Request) -> Any:
+        try:
+            return update(req)
+        except NotFound:  # an invalid body takes precedence
+            parse_body(resource, replace(get_caller(req), roles=INTERNAL_ROLES), req.body[resource.name], "update")
+            raise
+
+    return handler
+
+
+def _build_delete_handler(resource: Resource) -> Handler:
+    delete = handlers.build_delete_handler(resource)
+
+    def handler(req: Request) -> Any:
+        if req.environ.get("CONTENT_LENGTH", "").strip("0"):
+            raise errors.HTTPBadRequest("A DELETE request must have no body.")
+        return delete(req)
+
+    return handler
+
+
 _QUERY = Query(open=True)
 _OPEN = Obj(open=True)
 
 
 def _build_ops(resource: Resource) -> tuple[Op, ...]:
-    path, listing = _get_path(resource), handlers.build_list_handler(resource)
+    path, listing = _get_path(resource), _build_list_handler(resource)
     item_path, update_body = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
     rows = (
         Op("GET", path, _with_default_group(listing) if resource in (GROUP, RULE) else listing, query=_QUERY),
@@ -182,11 +225,11 @@ def _build_ops(resource: Resource) -> tuple[Op, ...]:
         Op(
             "PUT",
             item_path,
-            handlers.build_update_handler(resource),
+            _build_update_handler(resource),
             body=update_body,
             errors=(409, 412, 500) if resource is PORT else (409, 412),
         ),
-        Op("DELETE", item_path, handlers.build_delete_handler(resource), ok=204, errors=(409, 412)),
+        Op("DELETE", item_path, _build_delete_handler(resource), ok=204, errors=(409, 412)),
     )
     return tuple(op for op in rows if op.method != "PUT" or resource is not RULE)
 
@@ -250,13 +293,10 @@ OPS: tuple[Op, ...] = (
     *qos.OPS,
     *bindings.OPS,
     *routers.OPS,
+    *router_interfaces.OPS,
     *subnet_pools.OPS,
     *address_groups.OPS,
     *availability_zones.OPS,
-    Op("PUT", "/v2.0/routers/{id}/add_router_interface",
-       lambda req: routers.add_interface(get_caller(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
-    Op("PUT", "/v2.0/routers/{id}/remove_router_interface",
-       lambda req: routers.remove_interface(get_caller(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
     Op("GET", "/v2.0/quotas", lambda req: {"quotas": quotas.list_custom(get_caller(req))}),
     Op("GET", "/v2.0/quotas/{project}", lambda req: {"quota": quotas.get_limits(get_caller(req), req.path["project"])}),
     Op("GET", "/v2.0/quotas/{project}/default",

@@ -32,7 +32,7 @@ def _get_hints(row: Row, req: Request) -> list[str]:
 
 ZONED_CONVENTIONS: Final = replace(CONVENTIONS, accept=_accept)
 ZONE_ATTRIBUTES: Final = (
-    Attribute(_HINTS, List(TEXT), (), set="create", get=_get_hints),
+    Attribute(_HINTS, List(TEXT, strict=True), (), set="create", get=_get_hints),
     Attribute("availability_zones", default=(), column="", get=_get_hints),
 )
 """The conventions and attributes of a resource that takes hints."""

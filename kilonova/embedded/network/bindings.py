@@ -48,7 +48,7 @@ def _get_on_host(c: Connection, port: Row, host: str) -> Row:
 
 def _check_owner(port: Row) -> None:
     if not port["device_owner"].startswith("compute:"):
-        raise errors.HTTPBadRequest(f"Port {port['id']} belongs to no server, so it cannot have several bindings.")
+        raise errors.BadRequest(f"Port {port['id']} belongs to no server, so it cannot have several bindings.")
 
 
 def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:

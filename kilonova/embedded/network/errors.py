@@ -120,8 +120,8 @@ class MacAddressInUse(Conflict):
     code, message = "mac_address_in_use", "MAC address {mac} is already in use on network {network}."
 
 
-class IpAddressInUse(Conflict):
-    code, message = "ip_address_in_use", "IP address {ip} is already in use on network {network}."
+class IpAddressAlreadyAllocated(Conflict):
+    code, message = "ip_address_in_use", "IP address {ip} already allocated in subnet {subnet}"
 
 
 class IpAddressGenerationFailure(Conflict):
@@ -137,7 +137,10 @@ class InvalidIpForSubnet(Invalid):
 
 
 class InvalidAllocationPool(Invalid):
-    code, message = "invalid_allocation_pool", "The allocation pool {start}-{end} is not usable: {reason}."
+    code, message = (
+        "invalid_allocation_pool",
+        "The allocation pool {start}-{end} must ascend, in the IP version of {cidr}.",
+    )
 
 
 class GatewayConflictWithAllocationPools(Conflict):
@@ -327,3 +330,167 @@ class AddressesAlreadyExist(Invalid):
 
 class AddressesNotFound(NotFound):
     code, message = "addresses_not_found", "Address group {id} does not have {addresses}."
+
+
+class BadRequest(Invalid):
+    code = "request_contradicts_state"
+
+
+class FlatNetworkInUse(Conflict):
+    code = "flat_network_in_use"
+    message = "The physical network {physical_network} has a flat network already."
+
+
+class VlanIdInUse(Conflict):
+    code = "vlan_in_use"
+    message = "The VLAN {segmentation_id} on physical network {physical_network} is in use."
+
+
+class TunnelIdInUse(Conflict):
+    code = "tunnel_in_use"
+    message = "The tunnel ID {segmentation_id} is in use."
+
+
+class SegmentsContainDuplicateEntry(Invalid):
+    code = "segment_repeated"
+    message = "The request has the same segment twice."
+
+
+class SegmentsSetInConjunctionWithProviders(Invalid):
+    code = "segments_and_provider"
+    message = "Give segments or provider attributes, not both."
+
+
+class InvalidSharedSetting(Conflict):
+    code = "network_stays_shared"
+    message = "Other projects use network {id}; it must stay shared."
+
+
+class DefaultExternalNetworkExists(Conflict):
+    code = "default_external_exists"
+    message = "Network {id} is the default external network already."
+
+
+class NetworkMTUSubnetConflict(Conflict):
+    code = "mtu_too_small"
+    message = "Network {id} needs an MTU of at least {mtu} for an IPv{version} subnet."
+
+
+class OutOfBoundsAllocationPool(Invalid):
+    code = "pool_outside_subnet"
+    message = "The allocation pool {start}-{end} is not within the hosts of {cidr}."
+
+
+class OverlappingAllocationPools(Conflict):
+    code = "pools_overlap"
+    message = "The allocation pools of {cidr} overlap."
+
+
+class GatewayIpInUse(Conflict):
+    code = "gateway_ip_in_use"
+    message = "The gateway {ip} cannot change while a router's port {port} has it."
+
+
+class IpAddressGenerationFailureNoMatchingSubnet(Conflict):
+    code = "no_subnet_for_owner"
+    message = "No subnet of network {network} is for the device owner '{owner}'."
+
+
+class AllocationOnAutoAddressSubnet(Invalid):
+    code = "address_is_automatic"
+    message = "{ip} cannot be chosen: subnet {subnet} derives addresses from MAC addresses."
+
+
+class UnsupportedPortDeviceOwner(Conflict):
+    code = "mac_of_service_port"
+    message = "The MAC address of a port of {owner} cannot change."
+
+
+class DuplicateAddressPairInRequest(Invalid):
+    code = "address_pair_repeated"
+    message = "The request has the same allowed address pair twice."
+
+
+class SecurityGroupConflict(Conflict):
+    code = "stateful_and_stateless"
+    message = "A port cannot have both stateful and stateless security groups."
+
+
+class SecurityGroupCannotUpdateDefault(Conflict):
+    code = "default_group_name_stays"
+    message = "The default security group cannot be renamed."
+
+
+class DuplicateSecurityGroupRuleInPost(Conflict):
+    code = "rule_repeated"
+    message = "The request has the same security group rule twice."
+
+
+class SecurityGroupNotSingleGroupRules(Invalid):
+    code = "rules_of_several_groups"
+    message = "The rules of one request must be for one security group."
+
+
+class SecurityGroupMultipleRemoteEntites(Invalid):
+    code = "several_remotes"
+    message = "Give one of remote_ip_prefix, remote_group_id and remote_address_group_id."
+
+
+class SecurityGroupRuleParameterConflict(Invalid):
+    code = "prefix_of_other_family"
+    message = "Conflicting value ethertype {ethertype} for CIDR {cidr}"
+
+
+class SecurityGroupEthertypeConflictWithProtocol(Invalid):
+    code = "protocol_of_ipv6"
+    message = "Invalid ethertype IPv4 for protocol {protocol}."
+
+
+class SecurityGroupProtocolRequiredWithPorts(Invalid):
+    code = "ports_need_protocol"
+    message = "Set protocol to tcp, udp or another with ports, or leave out the port range."
+
+
+class SecurityGroupInvalidProtocolForPort(Invalid):
+    code = "protocol_has_no_ports"
+    message = "Set protocol to tcp, udp or another with ports: {protocol} has none."
+
+
+class SecurityGroupInvalidIcmpValue(Invalid):
+    code = "icmp_value"
+    message = "Invalid value for ICMP {part}: it goes from 0 to 255."
+
+
+class SecurityGroupMissingIcmpType(Invalid):
+    code = "icmp_type_missing"
+    message = "The rule has an ICMP code, but ICMP type (port-range-min) is missing."
+
+
+class SecurityGroupInvalidPortValue(Invalid):
+    code = "invalid_port"
+    message = "Invalid value for port {port}: ports go from 1 to 65535."
+
+
+class SecurityGroupInvalidPortRange(Invalid):
+    code = "port_range"
+    message = "Both ports are needed, and port_range_min must be <= port_range_max."
+
+
+class RouterInterfaceNotFoundForSubnet(NotFound):
+    code = "no_interface_on_subnet"
+    message = "Router {id} has no interface on subnet {subnet}."
+
+
+class SubnetMismatchForPort(Invalid):
+    code = "port_not_on_subnet"
+    message = "Port {port} has no address in subnet {subnet}."
+
+
+class InvalidRoutes(Invalid):
+    code = "invalid_next_hop"
+    message = "The next hop {nexthop} must be another address on a subnet of the router."
+
+
+class TenantQuotaNotFound(NotFound):
+    code = "no_own_quota"
+    message = "Quota for project {project} could not be found."

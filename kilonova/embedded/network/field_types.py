@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import ipaddress
+import json
 import re
+import unicodedata
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from oslo_utils import strutils
+
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
 from kilonova.http import fields, string_formats
-from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Schema, Str, Type, normalize_ip, nullable
+from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Raw, Schema, Str, Type, normalize_ip, nullable
 from kilonova.http.versions import Version
 
+_MAX_PROFILE = 4095
 _MAC = re.compile(r"\A([0-9a-f]{2}[:-]){5}[0-9a-f]{2}\Z", re.IGNORECASE)
 
 
@@ -29,6 +34,18 @@ def _is_cidr(text: str) -> bool:
     return "%" not in text
 
 
+def _is_route(text: str) -> bool:
+    return _is_cidr(text) and "/" in text and (route := ipaddress.ip_interface(text)).ip == route.network[0]
+
+
+def _is_name(text: str) -> bool:
+    categories = map(unicodedata.category, text)
+    return text == text.strip() and not any(category[0] == "C" or category in ("Zl", "Zp") for category in categories)
+
+
+string_formats.register("route", _is_route, "It is not a range without host bits, such as 10.0.0.0/24.")
+string_formats.register("subnet", lambda text: _is_cidr(text) and "/" in text, "It is not a range such as 10.0.0.0/24.")
+string_formats.register("printable", _is_name, "It has control characters, or spaces at its beginning or end.")
 string_formats.register("mac", _is_mac, "It is not a unicast MAC address.")
 string_formats.register("cidr", _is_cidr, "It is not an address range such as 10.0.0.0/24.")
 
@@ -40,6 +57,7 @@ class List:
     merge: drop duplicates instead of rejecting them.
     full: Neutron's specific error for more than `max` entries, if it has one.
     null: preserve null.
+    strict: refuse null and the empty string.
     repeatable: tells the entries that may occur more than once.
     """
 
@@ -48,11 +66,12 @@ class List:
     merge: bool = False
     full: type[Invalid] | None = None
     null: bool = False
+    strict: bool = False
     repeatable: Callable[[Any], bool] = lambda entry: False
 
     def schema(self, version: Version | None) -> Schema:
         schema = fields.Arr(self.item, max=None if self.full else self.max).schema(version)
-        return schema | {"type": ["array", "null", "string"], "maxLength": 0}
+        return schema if self.strict else schema | {"type": ["array", "null", "string"], "maxLength": 0}
 
     def converter(self, version: Version | None) -> Converter | None:
         return self._read
@@ -67,7 +86,8 @@ class List:
         entries = [convert(entry) if convert else entry for entry in value or ()]
         if self.merge:
             return list(dict.fromkeys(entries))
-        if any(entry in entries[:index] and not self.repeatable(entry) for index, entry in enumerate(entries)):
+        keys = [json.dumps(entry, sort_keys=True) for entry in entries if not self.repeatable(entry)]
+        if len(set(keys)) < len(keys):
             raise ValueError("there are duplicate entries")
         return entries
 
@@ -81,6 +101,16 @@ def _normalize_cidr(value: str) -> str:
     return str(ipaddress.ip_network(value, strict=False))
 
 
+def _normalize_mac(value: str) -> str:
+    return value.lower().replace("-", ":")
+
+
+def _check_profile(profile: dict[str, Any]) -> dict[str, Any]:
+    if len(json.dumps(profile)) > _MAX_PROFILE:
+        raise ValueError(f"as JSON it may have at most {_MAX_PROFILE} characters")
+    return profile
+
+
 def _or_empty(word: str) -> Str:
     """Return a string field type with the format `word` that also accepts null and the empty string."""
     check = string_formats.get_validator(word)
@@ -91,16 +121,18 @@ def _or_empty(word: str) -> Str:
 
 
 TEXT = text()
+NAME = Str(max=255, format="printable")
 PROJECT = Str(1, 255)
 FLAG = Converted(
-    Enum(True, False, 1, 0, "1", "0", "true", "True", "TRUE", "false", "False", "FALSE"),
-    lambda value: str(value).lower() in ("true", "1"),
+    Raw({"type": ["boolean", "integer", "string"], "maxLength": 10}),
+    lambda value: strutils.bool_from_string(value, strict=True),
 )
 IP_VERSION = Converted(Enum(4, 6, "4", "6"), int)
 UUID = Converted(fields.UUID, ids.canonical_uuid)
 UUID_OR_NONE = Converted(nullable(fields.UUID), ids.canonical_uuid)
 ADDRESS = fields.IP
 ADDRESS_OR_NONE = Converted(_or_empty("ip"), lambda value: normalize_ip(value) if value else None)
+GATEWAY = Converted(Str(format="ip", pattern="^[^%]*$", null=True), normalize_ip)
 IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), normalize_ip)
 CIDR = Converted(Str(format="cidr"), _normalize_cidr)
 CIDR_OR_NONE = Converted(Str(format="cidr", null=True), _normalize_cidr)
@@ -110,8 +142,14 @@ ADDRESS_OR_PREFIX = Converted(
     Str(format="cidr"), lambda value: str(ipaddress.ip_interface(value)) if "/" in value else normalize_ip(value)
 )
 """An address or a CIDR, shown in the form that was sent; otherwise Terraform would see a change in every plan."""
-MAC = Converted(Str(format="mac"), lambda value: value.lower().replace("-", ":"))
-ROUTE = Obj(Field("destination", CIDR, required=True), Field("nexthop", ADDRESS, required=True))
+MAC = Converted(Str(format="mac"), _normalize_mac)
+MAC_OR_NONE = Converted(Str(format="mac", null=True), _normalize_mac)
+PROFILE = Converted(Obj(open=True, null=True), _check_profile, {})
+"""A port's binding profile."""
+SUBNET_CIDR = Converted(Str(format="subnet"), _normalize_cidr)
+"""A CIDR that must have its prefix length."""
+_DESTINATION = Converted(Str(format="route"), _normalize_cidr)
+ROUTE = Obj(Field("destination", _DESTINATION, required=True), Field("nexthop", ADDRESS, required=True))
 FIXED_IP = Obj(Field("subnet_id", UUID), Field("ip_address", ADDRESS))
 
 

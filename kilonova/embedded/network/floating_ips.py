@@ -10,9 +10,10 @@ from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import dns, errors, qos
 from kilonova.embedded.network import ports as port_rules
 from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
+from kilonova.embedded.network.device_owners import DHCP, FLOATING, ROUTER_INTERFACE, announce_change
 from kilonova.embedded.network.field_types import IPV4_OR_NONE, UUID, UUID_OR_NONE
 from kilonova.embedded.network.networks import NETWORK
-from kilonova.embedded.network.ports import DISASSOCIATED, FLOATING, PORT, ROUTER_INTERFACE
+from kilonova.embedded.network.ports import DISASSOCIATED, PORT
 from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, SUBNETS, floating_ips, ports
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
@@ -39,17 +40,17 @@ _ROUTERS_ON = (
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     network = fetch(c, caller, NETWORK, row["floating_network_id"])
     if not network["external"]:
-        raise errors.HTTPBadRequest(f"Network {network['id']} is not an external network.")
+        raise errors.BadRequest(f"Network {network['id']} is not an external network.")
     if bool(row["dns_name"]) != bool(row["dns_domain"]):
-        raise errors.HTTPBadRequest("dns_name and dns_domain go together.")
+        raise errors.BadRequest("dns_name and dns_domain go together.")
     qos.check_usable(c, caller, row)
     port = port_rules.build_service_port(network, FLOATING, row["id"], "", fixed_ips=_get_requested_ips(row))
     port_rules.add(c, network, port, versions=(4,))
-    if not port["fixed_ips"]:
-        raise errors.IpAddressGenerationFailure(network=network["id"])
+    if not any("." in fixed["ip_address"] for fixed in port["fixed_ips"]):
+        raise errors.BadRequest(f"Network {network['id']} has no IPv4 subnet for a floating IP.")
     row["own_port_id"], row["floating_ip_address"] = port["id"], port["fixed_ips"][0]["ip_address"]
     if row["port_id"] is None and row["fixed_ip_address"] is not None:
-        raise errors.HTTPBadRequest("fixed_ip_address needs a port_id.")
+        raise errors.BadRequest("fixed_ip_address needs a port_id.")
     row |= (
         DISASSOCIATED if row["port_id"] is None else _associate(c, caller, row, row["port_id"], row["fixed_ip_address"])
     )
@@ -68,11 +69,15 @@ def _get_requested_ips(row: Row) -> list[dict[str, str]] | None:
 def _associate(c: Connection, caller: Caller, row: Row, port_id: str, fixed: str | None) -> Row:
     port = fetch(c, caller, PORT, port_id)
     if port["project_id"] != row["project_id"] and not caller.privileged:
-        raise errors.HTTPBadRequest(f"Port {port_id} belongs to another project than the floating IP.")
+        raise errors.BadRequest(f"Port {port_id} belongs to another project than the floating IP.")
+    if port["device_owner"] == DHCP:
+        raise errors.BadRequest(f"Port {port_id} belongs to a DHCP server, and cannot have a floating IP.")
     ipv4_ips = [fixed_ip for fixed_ip in port["fixed_ips"] if ipaddress.ip_address(fixed_ip["ip_address"]).version == 4]
+    if fixed is None and len(ipv4_ips) > 1:
+        raise errors.BadRequest(f"Port {port_id} has several IPv4 addresses: name one as fixed_ip_address.")
     chosen = next((fixed_ip for fixed_ip in ipv4_ips if fixed in (None, fixed_ip["ip_address"])), None)
     if chosen is None:
-        raise errors.HTTPBadRequest(f"Port {port_id} has no fixed IPv4 address{f' {fixed}' if fixed else ''}.")
+        raise errors.BadRequest(f"Port {port_id} has no fixed IPv4 address{f' {fixed}' if fixed else ''}.")
     for other in floating_ips.find(c, {"port_id": port_id, "fixed_ip_address": chosen["ip_address"]}):
         if other["id"] != row["id"]:
             raise errors.FloatingIPPortAlreadyAssociated(ip=chosen["ip_address"], port=port_id)
@@ -84,26 +89,21 @@ def _associate(c: Connection, caller: Caller, row: Row, port_id: str, fixed: str
         raise errors.ExternalGatewayForFloatingIPNotFound(
             subnet=chosen["subnet_id"], network=row["floating_network_id"], port=port_id
         )
-    _notify(caller, port)
+    announce_change(caller, port)
     return {"port_id": port_id, "fixed_ip_address": chosen["ip_address"], "router_id": router, "status": "ACTIVE"}
-
-
-def _notify(caller: Caller, port: Row | None) -> None:
-    if port is not None and port_rules.belongs_to_server(port):
-        caller.events.append(port_rules.build_event("network-changed", port))
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     qos.check_usable(c, caller, changes)
+    if changes.get("fixed_ip_address") and not changes.get("port_id"):
+        raise errors.BadRequest("fixed_ip_address needs a port_id.")
+    if not changes:  # Neutron's oldest way to disassociate
+        changes["port_id"] = None
     if "port_id" not in changes:
-        if changes.get("fixed_ip_address") is not None and row["port_id"] is None:
-            raise errors.HTTPBadRequest("fixed_ip_address needs a port_id.")
-        if "fixed_ip_address" in changes:
-            changes["port_id"] = row["port_id"]
-        else:
-            return
+        changes.pop("fixed_ip_address", None)
+        return
     if row["port_id"] is not None and changes["port_id"] != row["port_id"]:
-        _notify(caller, ports.get(c, row["port_id"]))
+        announce_change(caller, ports.get(c, row["port_id"]))
     if changes["port_id"] is None:
         changes |= DISASSOCIATED
     else:
@@ -112,7 +112,7 @@ def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
 
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
     if row["port_id"] is not None:
-        _notify(caller, ports.get(c, row["port_id"]))
+        announce_change(caller, ports.get(c, row["port_id"]))
     floating_ips.remove(c, row)
     ports.delete(c, row["own_port_id"])
 

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.embedded.external_events import MAX_QUEUED_EVENTS, Event
-from kilonova.embedded.network.ports import belongs_to_server, build_event
+from kilonova.embedded.network.device_owners import belongs_to_server, build_event
 from kilonova.embedded.network.tables import PORTS
 from kilonova.sql.engine import Database
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+import ipaddress
 from dataclasses import replace
-from functools import lru_cache
 from operator import itemgetter
 from typing import Any
 
@@ -13,14 +11,14 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.external_events import Event
-from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
+from kilonova.embedded.list_queries import CALLER_PROJECT
 from kilonova.embedded.network import (
     addresses,
     dhcp_options,
     dns,
     errors,
     field_types,
+    port_filters,
     port_resources,
     qos,
     security_groups,
@@ -36,11 +34,17 @@ from kilonova.embedded.network.api_conventions import (
     NetworkContext,
     require_writer,
 )
+from kilonova.embedded.network.device_owners import (
+    FLOATING,
+    NETWORK_OWNED,
+    OF_ROUTING,
+    announce_change,
+    belongs_to_server,
+    build_event,
+)
 from kilonova.embedded.network.networks import NETWORK
 from kilonova.embedded.network.tables import (
-    ALLOCATIONS,
     NETWORKS,
-    PORT_GROUPS,
     floating_ips,
     inactive_bindings,
     networks,
@@ -53,13 +57,8 @@ from kilonova.http.fields import Converted, Enum, Field, Obj
 from kilonova.http.views import Getter
 from kilonova.sql.connection import Connection
 
-NETWORK_OWNED = "network:"
-ROUTER_INTERFACE, ROUTER_GATEWAY, FLOATING = "network:router_interface", "network:router_gateway", "network:floatingip"
-_UNDELETABLE = (ROUTER_INTERFACE, ROUTER_GATEWAY, FLOATING)
 _SERVER_OWNER_PREFIXES = ("compute:", "baremetal:", "manila:")
 _NETWORK_OWNER_ATTRIBUTES = ("mac_address", "fixed_ips", "allowed_address_pairs", "port_security_enabled")
-_MAX_SUBSTRING_FILTERS = 50
-"""Maximum number of `ip_address_substr` filters in a port list request."""
 _MAC_PREFIX = "fa:16:3e"
 _VIF_DETAILS = {"port_filter": True, "connectivity": "l2", "bridge_name": "br-int", "datapath_type": "system",
                 "ovs_hybrid_plug": False, "bound_drivers": {"0": "kilonova"}}  # fmt: skip
@@ -96,20 +95,6 @@ def get_vif(api: NetworkContext, port: Row) -> Row:
 # -- events ------------------------------------------------------------------------------------------------------
 
 
-def build_event(name: str, port: Row, server: str | None = None) -> Event:
-    """Build a server external event about a port, addressed to `server` or else to the port's device."""
-    return {"name": name, "server_uuid": server or port["device_id"], "tag": port["id"], "status": "completed"}
-
-
-def belongs_to_server(port: Row) -> bool:
-    """Return whether the port belongs to a server, so that compute must get events about it."""
-    return (
-        bool(port["device_id"])
-        and not port["device_owner"].startswith(NETWORK_OWNED)
-        and ids.is_uuid_like(port["device_id"])
-    )
-
-
 def is_plugged(port: Row) -> bool:
     """Return whether the port should work: it has a device, is bound to a host, and is administratively up."""
     return bool(port["admin_state_up"] and port["device_id"] and _is_bound(port))
@@ -120,8 +105,10 @@ def _is_bound(port: Row) -> bool:
 
 
 def _compute_status(port: Row, link_is_up: bool) -> str:
-    if port["device_owner"].startswith(NETWORK_OWNED):
-        return "ACTIVE" if port["admin_state_up"] and port["device_owner"] != FLOATING else "DOWN"
+    if port["device_owner"] == FLOATING:
+        return "N/A"
+    if port["device_owner"] in OF_ROUTING:
+        return "ACTIVE" if port["admin_state_up"] else "DOWN"
     return "ACTIVE" if is_plugged(port) and link_is_up else "DOWN"
 
 
@@ -158,10 +145,10 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     owns_network = caller.manages_all(PORT) or network["project_id"] == caller.project_id
     if not (owns_network or sharing.is_shared_with(c, network, caller.project_id)):
         raise errors.PolicyNotAuthorized(action=f"making a port on external network {network['id']}")
-    _check_owner(caller, row)
+    _check_owner(caller, row, owns_network)
     if not owns_network:
         _check_new_addresses(row)
-    _resolve_security(c, caller, network, row, owns_network)
+    _resolve_security(c, caller, network, row)
     qos.check_usable(c, caller, row)
     row["extra_dhcp_opts"] = dhcp_options.merge((), row["extra_dhcp_opts"])
     add(c, network, row, link_is_up=not caller.api.has_dataplane)
@@ -176,18 +163,32 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
     Duplicate if a concurrent request took an address.
     """
     if row["mac_address"] is None:
-        tail = ids.new_hex()[:6]
-        row["mac_address"] = f"{_MAC_PREFIX}:{tail[:2]}:{tail[2:4]}:{tail[4:]}"
+        row["mac_address"] = _generate_mac()
     elif ports.find(c, {"network_id": network["id"], "mac_address": row["mac_address"]}):
         raise errors.MacAddressInUse(mac=row["mac_address"], network=network["id"])
     row["ip_allocation"] = "none" if row["fixed_ips"] == [] else "immediate"
-    row["fixed_ips"] = addresses.choose(
-        c, network["id"], row["mac_address"], row["fixed_ips"], (), versions, row["device_owner"]
-    )
+    row["fixed_ips"] = addresses.choose(c, row, versions=versions)
+    row["allowed_address_pairs"] = _complete_pairs(row)
     row |= {"status": _compute_status(row, link_is_up), "qos_network_policy_id": network["qos_policy_id"]}
     PORT.insert(c, row)
     addresses.assign(c, row["id"], row["fixed_ips"])
     _join_groups(c, row["id"], row["security_groups"])
+
+
+def _generate_mac() -> str:
+    tail = ids.new_hex()[:6]
+    return f"{_MAC_PREFIX}:{tail[:2]}:{tail[2:4]}:{tail[4:]}"
+
+
+def _complete_pairs(port: Row) -> list[Row]:
+    """Return a port's requested address pairs, whose MAC address defaults to the port's."""
+    pairs = [{"mac_address": port["mac_address"]} | pair for pair in port["allowed_address_pairs"] or ()]
+    if len({(pair["ip_address"], pair["mac_address"]) for pair in pairs}) < len(pairs):
+        raise errors.DuplicateAddressPairInRequest
+    for address in (pair["ip_address"] for pair in pairs):
+        if ipaddress.ip_network(address, strict=False).is_multicast:
+            raise errors.HTTPBadRequest(f"The allowed address {address} is a multicast address.")
+    return pairs
 
 
 def build_service_port(network: Row, owner: str, device: str, project: str, **values: Any) -> Row:
@@ -203,28 +204,33 @@ def build_service_port(network: Row, owner: str, device: str, project: str, **va
     return build_row(PORT, defaults | values)
 
 
-def _check_owner(caller: Caller, row: Row) -> None:
-    if not caller.manages_all(PORT) and row.get("device_owner", "").startswith(NETWORK_OWNED):
+def _check_owner(caller: Caller, row: Row, owns_network: bool) -> None:
+    """Reject a device_owner of the network service, unless the network's owner sets one that routing does not use."""
+    owner = row.get("device_owner", "")
+    if owner.startswith(NETWORK_OWNED) and not caller.manages_all(PORT) and (owner in OF_ROUTING or not owns_network):
         raise errors.PolicyNotAuthorized(action="setting a device_owner of the network service")
 
 
 def _check_new_addresses(row: Row) -> None:
     """Reject explicit addresses for a new port on another project's network; they could hijack traffic."""
-    chosen = [name for name in ("mac_address", "allowed_address_pairs") if row[name]]
+    chosen = [name for name in _NETWORK_OWNER_ATTRIBUTES if name != "fixed_ips" and row[name] is not None]
     if any("ip_address" in fixed for fixed in row["fixed_ips"] or ()):
         chosen.append("fixed_ips")
     _refuse_on_others_network(chosen)
 
 
-def _check_changed_addresses(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    """Reject address changes to a port on another project's network.
+def _check_update_access(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+    """Reject changes of the owner or the addresses of a port on another project's network.
 
     On the project's own network, only managers may change the MAC address.
     """
     if caller.manages_all(PORT):
         return
-    network = networks.get(c, row["network_id"])
-    if network is None or network["project_id"] != caller.project_id:
+    owns_network = (networks.get(c, row["network_id"]) or {}).get("project_id") == caller.project_id
+    _check_owner(caller, changes, owns_network)
+    if changes.get("device_id", row["device_id"]) != row["device_id"]:
+        _check_owner(caller, row, owns_network)  # or else an interface could be moved into another project's router
+    if not owns_network:
         _refuse_on_others_network([name for name in _NETWORK_OWNER_ATTRIBUTES if name in changes])
     elif "mac_address" in changes and "manager" not in caller.roles:
         raise errors.PolicyNotAuthorized(action="changing the MAC address of a port")
@@ -235,13 +241,10 @@ def _refuse_on_others_network(attributes: list[str]) -> None:
         raise errors.PolicyNotAuthorized(action=f"setting {', '.join(attributes)} of a port on another's network")
 
 
-def _resolve_security(c: Connection, caller: Caller, network: Row, row: Row, owns_network: bool) -> None:
-    requested = row["port_security_enabled"]
-    if requested is None:
+def _resolve_security(c: Connection, caller: Caller, network: Row, row: Row) -> None:
+    if row["port_security_enabled"] is None:
         service_owned = row["device_owner"].startswith(NETWORK_OWNED)
         row["port_security_enabled"] = network["port_security_enabled"] and not service_owned
-    elif requested != network["port_security_enabled"] and not owns_network:
-        raise errors.PolicyNotAuthorized(action="setting 'port_security_enabled' of a port on another's network")
     if row["port_security_enabled"]:
         row["security_groups"] = security_groups.resolve_for_port(c, caller, row["project_id"], row["security_groups"])
         return
@@ -267,18 +270,11 @@ def _join_groups(c: Connection, port_id: str, group_ids: list[str]) -> None:
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    _check_owner(caller, changes)
-    if changes.get("device_id", row["device_id"]) != row["device_id"]:
-        _check_owner(caller, row | changes)  # or else an interface could be moved into another project's router
-    _check_changed_addresses(c, caller, row, changes)
-    for name in ("fixed_ips", "security_groups"):
-        if name in changes and changes[name] is None:
-            changes[name] = []
-    if "mac_address" in changes and changes["mac_address"] != row["mac_address"]:
-        if ports.find(c, {"network_id": row["network_id"], "mac_address": changes["mac_address"]}):
-            raise errors.MacAddressInUse(mac=changes["mac_address"], network=row["network_id"])
-        if _is_bound(row):
-            raise errors.PortBound(id=row["id"])
+    _check_update_access(c, caller, row, changes)
+    if changes.get("mac_address", row["mac_address"]) != row["mac_address"]:
+        _change_mac(c, row, changes)
+    if "allowed_address_pairs" in changes:
+        changes["allowed_address_pairs"] = _complete_pairs(row | changes)
     _change_security(c, caller, row, changes)
     _change_policy(c, caller, row, changes)
     if "extra_dhcp_opts" in changes:
@@ -290,8 +286,22 @@ def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if (host := changes.get("binding_host_id")) and inactive_bindings.any(c, {"port_id": row["id"], "host": host}):
         raise errors.PortBindingError(port=row["id"], host=host, reason="it has an inactive binding there")
     apply_binding_status(caller, row, changes)
-    if belongs_to_server(new := row | changes):
-        caller.events.append(build_event("network-changed", new))
+    announce_change(caller, row | changes)
+
+
+def _change_mac(c: Connection, row: Row, changes: Row) -> None:
+    """Check a port's new MAC address, or generate one for null, and have the addresses that it derives follow."""
+    if row["device_owner"].startswith(NETWORK_OWNED):
+        raise errors.UnsupportedPortDeviceOwner(owner=row["device_owner"])
+    mac = changes["mac_address"] = changes["mac_address"] or _generate_mac()
+    if ports.any(c, {"network_id": row["network_id"], "mac_address": mac}):
+        raise errors.MacAddressInUse(mac=mac, network=row["network_id"])
+    if _is_bound(row):
+        raise errors.PortBound(id=row["id"])
+    if derived := [fixed for fixed in row["fixed_ips"] if addresses.is_derived_from(fixed, row["mac_address"])]:
+        outdated = {value for fixed in derived for value in fixed.values()}
+        requested: list[Row] = changes.get("fixed_ips", row["fixed_ips"])
+        changes["fixed_ips"] = [fixed for fixed in requested if outdated.isdisjoint(fixed.values())]
 
 
 def apply_binding_status(caller: Caller, row: Row, changes: Row) -> None:
@@ -325,18 +335,18 @@ def _change_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> Non
 def change_addresses(c: Connection, row: Row, changes: Row) -> None:
     """Allocate the `fixed_ips` that `changes` requests for a port, and replace the request by the result."""
     old = row["fixed_ips"]
-    new = addresses.choose(c, row["network_id"], row["mac_address"], changes["fixed_ips"], old)
+    new = addresses.choose(c, row | changes, old)
     removed = [fixed for fixed in old if fixed not in new]
     held = {fixed["ip_address"] for fixed in removed}
     if any(fip["fixed_ip_address"] in held for fip in floating_ips.find(c, {"port_id": row["id"]})):
-        raise errors.FloatingIPPortAlreadyAssociated(ip=", ".join(sorted(held)), port=row["id"])
+        raise errors.BadRequest(f"Port {row['id']} cannot give up an address that has a floating IP.")
     addresses.release(c, row["id"], removed)
     addresses.assign(c, row["id"], [fixed for fixed in new if fixed not in old])
     changes["fixed_ips"] = new
 
 
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
-    if row["device_owner"] in _UNDELETABLE:
+    if row["device_owner"] in OF_ROUTING:
         raise errors.ServicePortInUse(id=row["id"], owner=row["device_owner"])
     if row["device_owner"].startswith(_SERVER_OWNER_PREFIXES) and not (caller.service or caller.manages_all(PORT)):
         raise errors.PolicyNotAuthorized(action=f"deleting a port that {row['device_owner']} has")
@@ -361,71 +371,31 @@ def _build_vif_getter(key: str) -> Getter:
     return lambda row, req: (get_vif(req.api, row) if row["binding_host_id"] else UNBOUND)[key]
 
 
-def _filter_by_address(values: Sequence[str]) -> Conditions:
-    """Parse the `fixed_ips` list filter: `ip_address=10.0.0.3`, `subnet_id=…` or `ip_address_substr=10.0`."""
-    by: dict[str, list[str]] = {}
-    for value in values:
-        name, _, text = value.partition("=")
-        if name not in ("ip_address", "subnet_id", "ip_address_substr"):
-            raise errors.HTTPBadRequest(f"fixed_ips cannot be filtered by {name!r}.")
-        by.setdefault(name, []).append(text)
-    texts = by.pop("ip_address_substr", [])
-    if len(texts) > _MAX_SUBSTRING_FILTERS:
-        raise errors.HTTPBadRequest(f"fixed_ips takes at most {_MAX_SUBSTRING_FILTERS} ip_address_substr.")
-    parts = {f"part_{index}": _to_like_pattern(text) for index, text in enumerate(texts)}
-    return condition("ids", _select_by_address(tuple(by), len(parts)), **by, **parts)
-
-
-@lru_cache(64)
-def _select_by_address(columns: tuple[str, ...], parts: int) -> sa.Select[Any]:
-    """Build a SELECT of the ports with an IP allocation that matches all `columns` and any substring.
-
-    parts: the number of substring parameters.
-    """
-    allocation = ALLOCATIONS.c
-    tests: list[sa.ColumnElement[bool]] = [
-        allocation[name].in_(sa.bindparam(name, type_=sa.String, expanding=True)) for name in columns
-    ]
-    if parts:
-        patterns = (sa.bindparam(f"part_{index}", type_=sa.String) for index in range(parts))
-        tests.append(sa.or_(*(allocation.ip_address.like(pattern, escape="/") for pattern in patterns)))
-    return sa.select(allocation.port_id).where(*tests)
-
-
-def _to_like_pattern(part: str) -> str:
-    """Return an escaped SQL LIKE pattern that matches any text containing `part`."""
-    return "%" + re.sub("[/%_]", r"/\g<0>", part) + "%"
-
-
-_IN_GROUPS = sa.select(PORT_GROUPS.c.port_id).where(
-    PORT_GROUPS.c.group_id.in_(sa.bindparam("groups", type_=sa.String, expanding=True))
-)
-
-
 _FIXED = Obj(*field_types.FIXED_IP.fields, min=1)
 _PAIR = Obj(Field("ip_address", field_types.ADDRESS_OR_PREFIX, required=True), Field("mac_address", field_types.MAC))
+_PAIRS = field_types.List(_PAIR, 10, full=errors.AllowedAddressPairExhausted, repeatable=lambda pair: True)
 PORT = Resource(
     "port", "ports", ports, errors.PortNotFound,
-    replace(CONVENTIONS, may_delete=lambda caller, resource, row: require_writer(caller, resource)),
+    replace(CONVENTIONS, may_delete=require_writer),
     (
         *NAMED,
         Attribute("network_id", field_types.UUID, REQUIRED, set="create"),
         Attribute("admin_state_up", field_types.FLAG, True),
         Attribute("status", default="DOWN"),
-        Attribute("mac_address", field_types.MAC),
-        Attribute("fixed_ips", field_types.List(_FIXED, 50, null=True, repeatable=field_types.names_only_a_subnet),
+        Attribute("mac_address", field_types.MAC_OR_NONE),
+        Attribute("fixed_ips", field_types.List(_FIXED, 50, strict=True, repeatable=field_types.names_only_a_subnet),
                   get=lambda row, req: sorted(row["fixed_ips"], key=itemgetter("ip_address", "subnet_id"))),
         Attribute("device_id", field_types.TEXT, ""),
         Attribute("device_owner", field_types.TEXT, ""),
-        Attribute("security_groups", field_types.List(field_types.UUID, merge=True, null=True)),
+        Attribute("security_groups", field_types.List(field_types.UUID)),
         Attribute("port_security_enabled", field_types.FLAG),
-        Attribute("allowed_address_pairs", field_types.List(_PAIR, 10, full=errors.AllowedAddressPairExhausted), ()),
+        Attribute("allowed_address_pairs", _PAIRS),
         Attribute("extra_dhcp_opts", dhcp_options.OPTIONS, ()),
         Attribute("binding:vnic_type", Enum(*VNIC_TYPES), "normal", column="binding_vnic_type"),
         # Null unbinds, as compute services ask for it.
         Attribute("binding:host_id", Converted(field_types.text(null=True), str, ""), "",
                   set_by=SERVICES, seen_by=SERVICES, column="binding_host_id"),
-        Attribute("binding:profile", Converted(Obj(open=True, null=True), dict, {}), {},
+        Attribute("binding:profile", field_types.PROFILE, {},
                   set_by=SERVICES_ONLY, seen_by=SERVICES, column="binding_profile"),
         Attribute("binding:vif_type", seen_by=SERVICES, column="", get=_build_vif_getter("vif_type")),
         Attribute("binding:vif_details", seen_by=SERVICES, column="", get=_build_vif_getter("vif_details")),
@@ -442,9 +412,6 @@ PORT = Resource(
     update=_update,
     delete=_delete,
     derive=port_resources.add_resource_requests,
-    filters={
-        "fixed_ips": _filter_by_address,
-        "security_groups": lambda values: condition("ids", _IN_GROUPS, groups=list(values)),
-    },
+    filters=port_filters.FILTERS,
     services="manage",
 )  # fmt: skip

@@ -23,11 +23,11 @@ from kilonova.embedded.network.api_conventions import (
     POLICY,
     Op,
     Request,
-    build_search,
-    filter_by_default,
     require_owner,
+    store_revision,
 )
 from kilonova.embedded.network.field_types import FLAG
+from kilonova.embedded.network.listing import build_search, filter_by_default, render_page
 from kilonova.embedded.network.tables import (
     FLOATING_IPS,
     NETWORKS,
@@ -39,7 +39,7 @@ from kilonova.embedded.network.tables import (
 from kilonova.embedded.resource import crud, handlers, lists
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, When, get_caller
-from kilonova.http.fields import Any_, Enum, Field, Int, Obj, Query
+from kilonova.http.fields import Any_, Converted, Enum, Field, Int, Obj, Query
 from kilonova.sql.connection import Connection
 
 BANDWIDTH_LIMIT: Final = "bandwidth_limit"
@@ -179,7 +179,8 @@ QOS_POLICY = sharing.make_shareable("qos_policy", Resource(
 
 # -- rules -------------------------------------------------------------------------------------------------------
 
-_MARKS = (0, 8, 10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34, 36, 38, 40, 46, 48, 56)
+_MARKS = (0, 8, 10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34, 36, 38, 40, 44, 46, 48, 56)
+_MARK = Converted(Enum(*_MARKS, *map(str, _MARKS)), int)
 _RATE = Int(0, 2**31 - 1)
 _RULE_CONVENTIONS = replace(CONVENTIONS, claim=_skip_check, may_change=_skip_check, may_delete=_skip_check)
 """Rules have no owner and no quota: whoever may change a policy may change its rules."""
@@ -199,6 +200,7 @@ def _change_rule(c: Connection, caller: Caller, row: Row, changed: Row) -> None:
 def _delete_rule(c: Connection, caller: Caller, row: Row) -> None:
     if row["type"] in GUARANTEES:
         check_unreserved(c, policy=row["qos_policy_id"])
+    store_revision(c, QOS_POLICY, fetch(c, caller, QOS_POLICY, row["qos_policy_id"], lock=True), {})
     qos_rules.delete(c, row["id"])
 
 
@@ -207,7 +209,7 @@ def _check_rule(c: Connection, caller: Caller, rule: Row) -> None:
 
     Raises QosPolicyNotFound, QosGuaranteeReserved, QoSRulesConflict or QoSRuleParameterConflict.
     """
-    policy = fetch(c, caller, QOS_POLICY, rule["qos_policy_id"], lock=True)["id"]
+    policy = store_revision(c, QOS_POLICY, fetch(c, caller, QOS_POLICY, rule["qos_policy_id"], lock=True), {})["id"]
     if rule["type"] in GUARANTEES:
         check_unreserved(c, policy=policy)
     others = [other for other in load_rules(c, [policy])[policy] if other["id"] != rule["id"]]
@@ -246,7 +248,7 @@ RULES: Final[dict[str, Resource]] = {
     ),
     DSCP_MARKING: _define_rule(
         DSCP_MARKING,
-        Attribute("dscp_mark", Enum(*_MARKS), REQUIRED, column="rate"),
+        Attribute("dscp_mark", _MARK, REQUIRED, column="rate"),
         Attribute("direction", default="", at={}),
     ),
     MINIMUM_BANDWIDTH: _define_rule(
@@ -288,7 +290,7 @@ def _list_rules(resource: Resource, req: Request) -> Row:
     conditions, order = search.conditions & match_columns(scope, "path"), search.order or [("direction", False)]
     with req.api.database.read() as c:
         page = lists.fetch_page(c, caller, resource, replace(search, conditions=conditions, order=order))
-    return lists.render_page(req, resource, resource.view.render_list(page.rows, req), page)
+    return render_page(req, resource, handlers.render_many(req, resource, page.rows, fields=search.fields), page)
 
 
 def _show_rule(resource: Resource, req: Request) -> Row:
@@ -297,6 +299,7 @@ def _show_rule(resource: Resource, req: Request) -> Row:
 
 
 def _create_rule(resource: Resource, req: Request) -> Row:
+    _require_manager(get_caller(req), QOS_POLICY, {"project_id": req.ctx.project_id})
     scope = _resolve_path(req, resource, change=True)
     (row,) = crud.create(get_caller(req), resource, [req.body[resource.name]], scope)
     return handlers.render_one(req, resource, row)
@@ -345,7 +348,8 @@ def _describe_parameter(attribute: Attribute) -> Row:
     assert attribute.type is not None
     schema = attribute.type.schema(None)
     if "enum" in schema:
-        allowed = {"parameter_type": "choices", "parameter_values": schema["enum"]}
+        choices = list(_MARKS) if attribute.type is _MARK else schema["enum"]
+        allowed = {"parameter_type": "choices", "parameter_values": choices}
     else:
         span = {"start": schema["minimum"], "end": schema["maximum"]}
         allowed = {"parameter_type": "range", "parameter_values": span}

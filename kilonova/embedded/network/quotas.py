@@ -39,6 +39,11 @@ def check(c: Connection, resource: Resource, row: Row) -> None:
         raise errors.OverQuota(resource=name, limit=limit)
 
 
+def check_room(c: Connection, project: str, name: str, number: int) -> None:
+    """Raise OverQuota if the quota, which the transaction has locked, does not allow a number of further resources."""
+    check_number(c, project, name, USAGE.get_usage(c, project)[name] + number)
+
+
 def check_number(c: Connection, project: str, name: str, number: int) -> None:
     """Raise OverQuota if `number` exceeds a per-resource limit, such as the routes of one router."""
     limit = LIMITS.get_limits(c, project)[name]
@@ -90,7 +95,7 @@ def list_custom(caller: Caller) -> list[Row]:
 def update_limits(caller: Caller, project: str, body: Any) -> dict[str, int]:
     """Set a project's quota limits (-1 is unlimited) and return all of its limits.
 
-    Raises HTTPBadRequest, InvalidInput or PolicyNotAuthorized.
+    Raises InvalidInput, PolicyNotAuthorized, or HTTPBadRequest, also for a limit below the usage without `force`.
     """
     _check_can_change(caller)
     requested = {name: value for name, value in body.items() if name not in _NOT_LIMITS}
@@ -101,10 +106,24 @@ def update_limits(caller: Caller, project: str, body: Any) -> dict[str, int]:
         limits = _BODY.read(requested)
     except BodyInvalid as error:
         raise errors.InvalidInput(error.text) from error
-    return transact(caller.api.database, lambda c: LIMITS.change(c, project, limits))
+
+    def work(c: Connection) -> dict[str, int]:
+        changed, used = LIMITS.change(c, project, limits), USAGE.get_usage(c, project)
+        for name, limit in () if body.get("force") is True else limits.items():
+            if limit != UNLIMITED and limit < used.get(name, 0):
+                raise errors.HTTPBadRequest(f"The project uses {used[name]} of {name}: the limit {limit} needs force.")
+        return changed
+
+    return transact(caller.api.database, work)
 
 
 def reset(caller: Caller, project: str) -> None:
-    """Reset a project's quota limits to the defaults. Raises PolicyNotAuthorized for non-admins."""
+    """Reset a project's quota limits to the defaults. Raises PolicyNotAuthorized or TenantQuotaNotFound."""
     _check_can_change(caller)
-    transact(caller.api.database, lambda c: quotas.delete(c, project))
+
+    def work(c: Connection) -> None:
+        if not (quotas.get(c, project, lock=True) or {}).get("limits"):
+            raise errors.TenantQuotaNotFound(project=project)
+        quotas.delete(c, project)
+
+    transact(caller.api.database, work)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from kilonova.core import ids
+from kilonova.core.errors import NotFound
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors, sharing
 from kilonova.embedded.network.address_groups import ADDRESS_GROUP
@@ -30,7 +32,10 @@ OBJECTS: Final = {
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     if (row["object_type"], row["action"]) not in sharing.USERS:
         raise errors.InvalidInput(reason=f"the action {row['action']} does not apply to a {row['object_type']}")
-    target = fetch(c, caller, OBJECTS[row["object_type"]], row["object_id"], lock=True)
+    try:
+        target = fetch(c, caller, OBJECTS[row["object_type"]], row["object_id"], lock=True)
+    except NotFound as error:
+        raise errors.InvalidInput(reason=f"there is no {row['object_type']} {row['object_id']}") from error
     _check_grant(c, caller, row, target)
     # With real guests, an external network is connected to the machine's own network.
     if row["action"] == EXTERNAL and not target["external"] and caller.api.has_dataplane and not caller.privileged:
@@ -42,6 +47,8 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
 def _check_grant(c: Connection, caller: Caller, row: Row, target: Row) -> None:
     if target["project_id"] != caller.project_id and not caller.privileged:
         raise errors.InvalidInput(reason="only administrators may share the resources of another project")
+    if row["target_project"] != ALL_PROJECTS and not ids.is_uuid_like(row["target_project"]):
+        raise errors.InvalidInput(reason="the target of a policy is the id of a project, or *")
     if row["target_project"] == ALL_PROJECTS and not caller.privileged:
         raise errors.PolicyNotAuthorized(action="sharing a resource with all projects")
     if rbac_policies.any(c, {name: row[name] for name in ("object_id", "action", "target_project")}):
@@ -82,7 +89,9 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if changes.get("target_project", row["target_project"]) != row["target_project"]:
         target = _lock_object(c, row)
         _check_grant(c, caller, row | changes, target)
-        _check_revocation(c, row, target, changes["target_project"])
+        # Neutron counts on the new target only when a network's policy narrows to one project.
+        narrows = row["object_type"] == "network" and changes["target_project"] != ALL_PROJECTS
+        _check_revocation(c, row, target, changes["target_project"] if narrows else None)
         rbac_policies.update(c, row["id"], {"target_project": changes["target_project"]})
         _update_flag(c, row, target)
 
@@ -102,7 +111,6 @@ RBAC_POLICY = Resource(
         Attribute("object_id", UUID, REQUIRED, set="create"),
         Attribute("action", Enum(SHARED, EXTERNAL), REQUIRED, set="create"),
         Attribute("target_tenant", PROJECT, REQUIRED, column="target_project"),
-        Attribute("target_project", PROJECT, REQUIRED),
     ),
     create=_create,
     update=_change,

@@ -4,16 +4,23 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
-from typing import Any
 
 import sqlalchemy as sa
 
 from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.list_queries import CALLER_PROJECT
-from kilonova.embedded.network import errors, sharing
+from kilonova.embedded.network import errors, quotas, security_group_rules, sharing
 from kilonova.embedded.network.address_groups import ADDRESS_GROUP
-from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, STANDARD, Request, require_owner
-from kilonova.embedded.network.field_types import FLAG, PREFIX_OR_NONE, UUID, UUID_OR_NONE
+from kilonova.embedded.network.api_conventions import (
+    CONVENTIONS,
+    NAMED,
+    STANDARD,
+    Request,
+    is_internal,
+    require_owner,
+    store_revision,
+)
+from kilonova.embedded.network.field_types import FLAG, PREFIX_OR_NONE, TEXT, UUID_OR_NONE, text
 from kilonova.embedded.network.tables import (
     DEFAULT_GROUPS,
     GROUPS,
@@ -25,27 +32,20 @@ from kilonova.embedded.network.tables import (
 )
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.http import string_formats
-from kilonova.http.fields import Converted, Enum, Int, Raw
+from kilonova.http.fields import Enum
 from kilonova.sql.connection import Connection
 
 DEFAULT = "default"
+_EGRESS_RULES = 2
 
-# IANA protocol numbers by Neutron's protocol names.
-PROTOCOLS = {
-    "ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": 1, "icmpv6": 58, "igmp": 2, "ipip": 4,
-    "ipv6-encap": 41, "ipv6-frag": 44, "ipv6-icmp": 58, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43,
-    "ospf": 89, "pgm": 113, "rsvp": 46, "sctp": 132, "tcp": 6, "udp": 17, "udplite": 136, "vrrp": 112,
-}  # fmt: skip
-_PROTOCOLS_WITH_PORTS = frozenset((6, 17, 33, 132, 136))
-_REMOTES = ("remote_ip_prefix", "remote_group_id", "remote_address_group_id")
-ICMP = frozenset((1, 58))
 _RULES_OF = (
     sa.select(RULES)
     .where(RULES.c.security_group_id.in_(sa.bindparam("groups", type_=sa.String, expanding=True)))
     .order_by(RULES.c.created_at, RULES.c.id)
 )
-_VISIBLE = sa.select(GROUPS.c.id).where(GROUPS.c.id.in_(sa.bindparam("ids", type_=sa.String, expanding=True)))
+_VISIBLE = sa.select(GROUPS.c.id, GROUPS.c.stateful).where(
+    GROUPS.c.id.in_(sa.bindparam("ids", type_=sa.String, expanding=True))
+)
 _SHARED = sharing.select_granted("security_group")
 _USABLE = _VISIBLE.where(sa.or_(GROUPS.c.project_id == CALLER_PROJECT, GROUPS.c.id.in_(_SHARED)))
 _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
@@ -102,17 +102,19 @@ def _add_default_rules(c: Connection, group: Row, *, inward: bool) -> None:
 def resolve_for_port(c: Connection, caller: Caller, project: str, requested: Sequence[str] | None) -> list[str]:
     """Return the security group ids for a port: the requested groups, or the project's default if None.
 
-    Raises SecurityGroupNotFound if the project may not use a requested group.
+    Raises SecurityGroupNotFound if the project may not use a requested group, or SecurityGroupConflict.
     """
     if requested is None:
         return [get_or_create_default(c, project)]
     if not requested:
         return []
     statement = _VISIBLE if caller.privileged else _USABLE
-    known = set(c.execute(statement, {"ids": list(requested), "me": project}).scalars())
+    known = {row[0]: bool(row[1]) for row in c.execute(statement, {"ids": list(requested), "me": project})}
     for group in requested:
         if group not in known:
             raise errors.SecurityGroupNotFound(id=group)
+    if len(set(known.values())) > 1:
+        raise errors.SecurityGroupConflict
     return list(requested)
 
 
@@ -121,16 +123,19 @@ def resolve_for_port(c: Connection, caller: Caller, project: str, requested: Seq
 
 def _create_group(c: Connection, caller: Caller, row: Row) -> None:
     get_or_create_default(c, row["project_id"])
-    if row["name"] == DEFAULT:
+    if row["name"].lower() == DEFAULT:
         raise errors.SecurityGroupDefaultAlreadyExists
+    if not is_internal(caller):
+        quotas.check_room(c, row["project_id"], RULE.name, _EGRESS_RULES)
     GROUP.insert(c, row)
     _add_default_rules(c, row, inward=False)
 
 
 def _update_group(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    is_default = default_groups.any(c, {"group_id": row["id"]})
-    if "name" in changes and changes["name"] != row["name"] and (is_default or changes["name"] == DEFAULT):
-        raise errors.SecurityGroupCannotRemoveDefault("The name of the default security group is its own, and stays.")
+    if changes.get("name", "").lower() == DEFAULT:
+        raise errors.SecurityGroupDefaultAlreadyExists
+    if "name" in changes and default_groups.any(c, {"group_id": row["id"]}):
+        raise errors.SecurityGroupCannotUpdateDefault
     flips = changes.get("stateful", row["stateful"]) != row["stateful"]
     if flips and port_groups.any(c, {"group_id": row["id"]}):
         raise errors.SecurityGroupInUse(id=row["id"])
@@ -163,13 +168,6 @@ def _derive_group(c: Connection, rows: list[Row]) -> None:
 # -- rules -------------------------------------------------------------------------------------------------------
 
 
-def get_protocol_number(protocol: str | None) -> int | None:
-    """Return the IANA number of a rule's protocol, or None if the rule matches any protocol."""
-    if protocol is None:
-        return None
-    return int(protocol) if protocol.isdecimal() else PROTOCOLS[protocol]
-
-
 def _render_rules(row: Row, req: Request) -> list[Row]:
     return RULE.view.render_list(row.get("security_group_rules", ()), req)
 
@@ -177,64 +175,38 @@ def _render_rules(row: Row, req: Request) -> list[Row]:
 def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
     group = fetch(c, caller, GROUP, row["security_group_id"], lock=True)
     require_owner(caller, GROUP, group)
-    row["project_id"] = group["project_id"]
-    _check_rule(row)
+    row |= {"project_id": group["project_id"], "security_group_id": group["id"]}
+    security_group_rules.check(row)
+    security_group_rules.normalize(row)
     if row["remote_group_id"] is not None:
-        fetch(c, caller, GROUP, row["remote_group_id"])
+        row["remote_group_id"] = fetch(c, caller, GROUP, row["remote_group_id"])["id"]
     if row["remote_address_group_id"] is not None:
         fetch(c, caller, ADDRESS_GROUP, row["remote_address_group_id"], lock=True)
-    duplicates = [
-        old for old in rules.find(c, {"security_group_id": group["id"]}) if _build_rule_key(old) == _build_rule_key(row)
-    ]
-    if duplicates:
-        raise errors.SecurityGroupRuleExists(id=duplicates[0]["id"])
+    if is_internal(caller):  # its transaction may span several groups, and be repeated
+        caller.memo.clear()
+    group_id, known = caller.read_once("rules", lambda: (group["id"], _load_rule_ids(c, group["id"])))
+    if group_id != group["id"]:
+        raise errors.SecurityGroupNotSingleGroupRules
+    if (key := security_group_rules.build_key(row)) in known:
+        raise errors.SecurityGroupRuleExists(id=known[key]) if known[key] else errors.DuplicateSecurityGroupRuleInPost
+    known[key] = None
     RULE.insert(c, row)
+    store_revision(c, GROUP, group, {})
 
 
-def _build_rule_key(row: Row) -> tuple[Any, ...]:
-    anywhere = "0.0.0.0/0" if row["ethertype"] == "IPv4" else "::/0"
-    prefix = _normalize_cidr(row["remote_ip_prefix"])
-    return (
-        row["direction"],
-        row["ethertype"],
-        get_protocol_number(row["protocol"]),
-        row["port_range_min"],
-        row["port_range_max"],
-        None if prefix == anywhere else prefix,
-        row["remote_group_id"],
-        row["remote_address_group_id"],
-    )
+def _delete_rule(c: Connection, caller: Caller, row: Row) -> None:
+    for group in groups.find(c, {"id": row["security_group_id"]}, lock=True):
+        store_revision(c, GROUP, group, {})
+    rules.remove(c, row)
+
+
+def _load_rule_ids(c: Connection, group_id: str) -> dict[tuple[object, ...], str | None]:
+    return {security_group_rules.build_key(old): old["id"] for old in rules.find(c, {"security_group_id": group_id})}
 
 
 def _normalize_cidr(prefix: str | None) -> str | None:
     """Return the CIDR with its host bits cleared."""
     return None if prefix is None else str(ipaddress.ip_network(prefix, strict=False))
-
-
-def _check_rule(row: Row) -> None:
-    number, low, high = get_protocol_number(row["protocol"]), row["port_range_min"], row["port_range_max"]
-    if sum(row[name] is not None for name in _REMOTES) > 1:
-        raise errors.HTTPBadRequest(f"Only one of {', '.join(_REMOTES)} may be given.")
-    prefix = row["remote_ip_prefix"]
-    if prefix is not None and f"IPv{ipaddress.ip_interface(prefix).version}" != row["ethertype"]:
-        raise errors.HTTPBadRequest(f"Conflicting value ethertype {row['ethertype']} for CIDR {prefix}")
-    if number == 58 and row["ethertype"] == "IPv4":
-        raise errors.HTTPBadRequest("ICMP version 6 does not go with IPv4.")
-    if (low, high) == (None, None):
-        return
-    if number in ICMP:
-        if low is None:
-            raise errors.HTTPBadRequest("An ICMP code needs an ICMP type (port_range_min).")
-        if low > 255 or (high is not None and high > 255):
-            raise errors.HTTPBadRequest("ICMP types and codes go from 0 to 255.")
-    elif number not in _PROTOCOLS_WITH_PORTS:
-        raise errors.HTTPBadRequest(
-            f"Set protocol to tcp, udp or another with ports: {row['protocol'] or 'any'} has no port range."
-        )
-    elif low is None or high is None or low > high:
-        raise errors.HTTPBadRequest("Both ends of the port range are needed, the lower one first.")
-    elif low == 0 and number in (6, 17):
-        raise errors.HTTPBadRequest("Ports begin at 1.")
 
 
 def _derive_rule(c: Connection, rows: list[Row]) -> None:
@@ -246,36 +218,24 @@ def _derive_rule(c: Connection, rows: list[Row]) -> None:
         row["belongs_to_default_sg"] = row["security_group_id"] in defaults
 
 
-def _is_protocol(text: str) -> bool:
-    name = text.lower()
-    return name in PROTOCOLS or name in _ANY_PROTOCOL or (name.isdecimal() and len(name) <= 4 and int(name) <= 255)
-
-
-_ANY_PROTOCOL = ("any", "")
-string_formats.register("ip-protocol", _is_protocol, "It is not the name or number of an IP protocol.")
-_PROTOCOL = Converted(
-    Raw({"type": ["string", "integer", "null"], "format": "ip-protocol", "minimum": 0, "maximum": 255}),
-    lambda value: None if str(value).lower() in (*_ANY_PROTOCOL, "0") else str(value).lower(),
-)
-_ETHERTYPE = Converted(Enum("IPv4", "IPv6", "ipv4", "ipv6", "IPV4", "IPV6"), lambda value: f"IPv{value[-1]}")
-_PORT = Int(0, 65535, null=True)
 RULE = Resource(
     "security_group_rule", "security_group_rules", rules, errors.SecurityGroupRuleNotFound, CONVENTIONS,
     (
         *STANDARD,
-        Attribute("security_group_id", UUID, REQUIRED, set="create"),
+        Attribute("security_group_id", TEXT, REQUIRED, set="create"),
         Attribute("direction", Enum("ingress", "egress"), REQUIRED, set="create"),
-        Attribute("ethertype", _ETHERTYPE, "IPv4", set="create"),
-        Attribute("protocol", _PROTOCOL, set="create"),
-        Attribute("port_range_min", _PORT, set="create"),
-        Attribute("port_range_max", _PORT, set="create"),
+        Attribute("ethertype", security_group_rules.ETHERTYPE, "IPv4", set="create"),
+        Attribute("protocol", security_group_rules.PROTOCOL, set="create"),
+        Attribute("port_range_min", security_group_rules.PORT_NUMBER, set="create"),
+        Attribute("port_range_max", security_group_rules.PORT_NUMBER, set="create"),
         Attribute("remote_ip_prefix", PREFIX_OR_NONE, set="create"),
-        Attribute("remote_group_id", UUID_OR_NONE, set="create"),
+        Attribute("remote_group_id", text(null=True), set="create"),
         Attribute("remote_address_group_id", UUID_OR_NONE, set="create"),
         Attribute("normalized_cidr", column=""),
         Attribute("belongs_to_default_sg", column=""),
     ),
     create=_create_rule,
+    delete=_delete_rule,
     derive=_derive_rule,
 )  # fmt: skip
 GROUP = sharing.make_shareable("security_group", Resource(

@@ -6,7 +6,7 @@ column is true while it has any policy `access_as_external`. Changing either sid
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -18,6 +18,7 @@ from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
 from kilonova.embedded.network import errors, tables
 from kilonova.embedded.network.api_conventions import Request
+from kilonova.embedded.network.listing import parse_flag
 from kilonova.embedded.network.tables import PORT_GROUPS, PORTS, RBAC_POLICIES, ROUTERS, rbac_policies
 from kilonova.embedded.resource.definition import Caller, Resource
 from kilonova.sql.connection import Connection
@@ -90,7 +91,9 @@ def is_needed(c: Connection, policy: Row, owner: str, replacement: str | None = 
     replacement: the target that the policy is about to get instead.
     """
     policies = rbac_policies.find(c, {"object_id": policy["object_id"], "action": policy["action"]})
-    allowed = {owner, replacement, *(other["target_project"] for other in policies if other["id"] != policy["id"])}
+    allowed = {replacement, *(other["target_project"] for other in policies if other["id"] != policy["id"])}
+    if policy["object_type"] == "network" or policy["target_project"] != ALL_PROJECTS:
+        allowed.add(owner)  # otherwise, Neutron counts even the owner's use
     if ALL_PROJECTS in allowed:
         return False
     losing = list_users(c, policy["object_type"], policy["action"], policy["object_id"]) - allowed
@@ -109,7 +112,7 @@ def _revoke_from_all(c: Connection, object_type: str, row: Row) -> None:
     for policy in rbac_policies.find(c, {"object_id": row["id"], "action": SHARED, "target_project": ALL_PROJECTS}):
         if is_needed(c, policy, row["project_id"]):
             if object_type == "network":
-                raise errors.NetworkInUse("Other projects have ports on the network; it must stay shared.")
+                raise errors.InvalidSharedSetting(id=row["id"])
             raise errors.RbacPolicyInUse(id=row["id"])
         rbac_policies.remove(c, policy)
 
@@ -119,10 +122,12 @@ def _get_shared(row: Row, req: Request) -> bool:
     return bool(row.get("shared")) or not {req.ctx.project_id, ALL_PROJECTS}.isdisjoint(row.get("shared_with", ()))
 
 
-def _filter_by_shared(by_value: Mapping[bool, Conditions], values: Sequence[str]) -> Conditions:
-    if values[-1].lower() not in ("true", "false", "1", "0"):
-        raise errors.HTTPBadRequest("shared is true or false.")
-    return by_value[values[-1].lower() in ("true", "1")]
+def build_filter(column: sa.Column[Any], object_type: str, action: str) -> Callable[[Sequence[str]], Conditions]:
+    """Return a boolean list filter: whether the caller's project is granted an action on the object in a column."""
+    granted = select_granted(object_type, action)
+    matching = condition("ids", granted) if column.primary_key else condition("test", column.in_(granted))
+    by_value = {True: matching, False: condition("test", column.not_in(granted))}
+    return lambda values: by_value[parse_flag(values[-1])]
 
 
 def _create(object_type: str, resource: Resource, c: Connection, caller: Caller, row: Row) -> None:
@@ -162,8 +167,6 @@ def make_shareable(object_type: str, resource: Resource) -> Resource:
 
     Its own delete hook must end with `delete_with_policies`.
     """
-    shared = select_granted(object_type, SHARED)
-    by_value = {True: condition("ids", shared), False: condition("test", resource.rows.table.c.id.not_in(shared))}
     return replace(
         resource,
         attributes=tuple(
@@ -171,7 +174,7 @@ def make_shareable(object_type: str, resource: Resource) -> Resource:
             for attribute in resource.attributes
         ),
         shared={"id": select_granted(object_type)},
-        filters={**resource.filters, "shared": partial(_filter_by_shared, by_value)},
+        filters={**resource.filters, "shared": build_filter(resource.rows.table.c.id, object_type, SHARED)},
         create=partial(_create, object_type, resource),
         update=partial(_update, object_type, resource),
         derive=partial(_derive, resource),

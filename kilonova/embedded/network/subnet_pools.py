@@ -15,18 +15,19 @@ from kilonova.embedded.network.api_conventions import (
     ADMINS,
     CONVENTIONS,
     NAME,
-    NAMED,
     OWNED,
+    STANDARD,
+    TAGS,
     Op,
     Request,
     change_resource,
-    filter_by_default,
 )
-from kilonova.embedded.network.field_types import CIDR, FLAG, IP_VERSION, UUID_OR_NONE, List
+from kilonova.embedded.network.field_types import FLAG, IP_VERSION, SUBNET_CIDR, UUID_OR_NONE, List
+from kilonova.embedded.network.listing import filter_by_default
 from kilonova.embedded.network.tables import SUBNETS, address_scopes, subnet_pools, subnets
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.http.fields import Field, Int, Obj
+from kilonova.http.fields import Field, Int, Obj, Str
 from kilonova.sql.connection import Connection
 
 
@@ -127,6 +128,11 @@ def _check_scope(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+    scope = address_scopes.get(c, row["address_scope_id"]) if row["address_scope_id"] else None
+    if scope and scope["project_id"] != caller.project_id and not caller.privileged:
+        raise errors.HTTPBadRequest(
+            f"The pool is in address scope {scope['id']} of another project, and cannot change."
+        )
     if "prefixes" in changes:
         _get_version([*row["prefixes"], *changes["prefixes"]])
         if subtract_prefixes(row["prefixes"], changes["prefixes"]):
@@ -137,7 +143,7 @@ def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     new = row | changes
     _check_pool(c, new)
     moves = new["address_scope_id"] != row["address_scope_id"]
-    if moves and c.execute(_NEIGHBOURS, {"pool": row["id"]}).first():
+    if moves and new["address_scope_id"] and c.execute(_NEIGHBOURS, {"pool": row["id"]}).first():
         raise errors.NetworkAddressScopeAffinityError
     if moves or "prefixes" in changes:
         _check_scope(c, caller, new)
@@ -160,11 +166,13 @@ def _prefix_length(name: str) -> Attribute:
     return Attribute(name, Int(0, 128), get=lambda row, req: str(row[name]))
 
 
-_PREFIXES = List(CIDR, _MAX_PREFIXES, merge=True)
+_PREFIXES = List(SUBNET_CIDR, _MAX_PREFIXES)
 SUBNET_POOL = sharing.make_shareable("subnetpool", Resource(
     "subnetpool", "subnetpools", subnet_pools, errors.SubnetPoolNotFound, CONVENTIONS,
     (
-        *NAMED,
+        *STANDARD,
+        Attribute("name", Str(1, 255, format="printable"), REQUIRED),
+        TAGS,
         Attribute("prefixes", _PREFIXES, REQUIRED),
         Attribute("ip_version"),
         *map(_prefix_length, ("default_prefixlen", "min_prefixlen", "max_prefixlen")),

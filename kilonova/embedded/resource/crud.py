@@ -28,6 +28,7 @@ def commit(caller: Caller, work: Callable[[Connection], T]) -> T:
 
     def attempt(c: Connection) -> T:
         caller.events.clear()
+        caller.memo.clear()
         return work(c)
 
     result = transact(caller.api.database, attempt)

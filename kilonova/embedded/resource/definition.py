@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypeVar
 
 import sqlalchemy as sa
 
@@ -25,6 +25,7 @@ from kilonova.http.views import Getter, Out, View
 from kilonova.sql.connection import Connection
 from kilonova.sql.paging import Keys
 
+T = TypeVar("T")
 When = Literal["create", "update"]
 REQUIRED: Final = object()
 """A sentinel default that marks an attribute as required in create requests."""
@@ -41,6 +42,7 @@ class Caller:
     roles: the token's roles in lower case.
     service: the request comes from a service, on its own behalf or with a user's token.
     if_match: the request's `If-Match` header.
+    memo: what the current transaction of `crud.commit` has read, so that a bulk request reads it only once.
     """
 
     api: Any
@@ -50,6 +52,14 @@ class Caller:
     user_id: str | None = None
     events: list[Any] = field(default_factory=list)
     if_match: str | None = None
+    memo: dict[Any, Any] = field(default_factory=dict)
+
+    def read_once(self, key: Any, read: Callable[[], T]) -> T:
+        """Return the entry of `memo`, which is read on first use. Whoever writes keeps it up to date."""
+        if key not in self.memo:
+            self.memo[key] = read()
+        value: T = self.memo[key]
+        return value
 
     @property
     def privileged(self) -> bool:
@@ -178,6 +188,7 @@ class Conventions:
 
     may_change, may_delete: raise Forbidden if the caller may see a resource but not change or delete it.
     claim: raises an error if a new resource would exceed the project's quota.
+    field_separator: separates several names in one `fields` parameter, if the service allows that.
     check_precondition: raises an error if the resource to change or delete does not match the caller's `if_match`.
     """
 
@@ -189,6 +200,7 @@ class Conventions:
     claim: Callable[[Connection, Resource, Row], None] = _do_nothing
     new_id: Callable[[], str] = ids.new_uuid
     check_precondition: Callable[[Caller, Row], None] = _do_nothing
+    field_separator: str = ""
 
 
 @dataclass(frozen=True, eq=False)
@@ -265,6 +277,10 @@ class Resource:
     def view(self) -> View:
         """The view that renders the resource in API responses."""
         return View(self.name, *(attribute.to_output() for attribute in self.attributes))
+
+    def select_view(self, fields: frozenset[str]) -> View:
+        """Return the view that renders only the requested fields, or all if there are none."""
+        return View(self.name, *(row for row in self.view.rows if row.key in fields)) if fields else self.view
 
     @cached_property
     def visible(self) -> Conditions:

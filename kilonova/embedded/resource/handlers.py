@@ -14,14 +14,20 @@ from kilonova.http.operation import AnyRequest
 from kilonova.http.views import View
 
 
-def parse_fields(req: AnyRequest) -> frozenset[str]:
-    """Return the attributes requested with `fields=id&fields=name` or `fields=id,name`; empty means all."""
-    return frozenset(name for value in req.query.get("fields", ()) for name in value.split(",") if name)
+def parse_fields(req: AnyRequest, separator: str = "") -> frozenset[str]:
+    """Return the attributes requested with `fields=id&fields=name`, or with a separator; empty means all."""
+    values = req.query.get("fields", ())
+    return frozenset(name for value in values for name in (value.split(separator) if separator else [value]) if name)
 
 
-def render_many(req: AnyRequest, resource: Resource, rows: list[Row], shape: str = "show") -> list[Row]:
-    """Render rows as API objects for the caller, including any client-supplied `extra` attributes."""
-    rendered = resource.view.render_list(rows, req, shape)
+def render_many(
+    req: AnyRequest, resource: Resource, rows: list[Row], shape: str = "show", fields: frozenset[str] = frozenset()
+) -> list[Row]:
+    """Render rows as API objects for the caller, including any client-supplied `extra` attributes.
+
+    fields: the only declared attributes to render; the rows need not have the others.
+    """
+    rendered = resource.select_view(fields).render_list(rows, req, shape)
     return (
         [(row["extra"] or {}) | document for row, document in zip(rows, rendered, strict=True)]
         if "extra" in resource.columns
@@ -31,7 +37,8 @@ def render_many(req: AnyRequest, resource: Resource, rows: list[Row], shape: str
 
 def render_one(req: AnyRequest, resource: Resource, row: Row, shape: str = "show") -> Row:
     """Render one row as the response body `{name: resource}`, limited to the requested `fields`."""
-    return {resource.name: _select_fields(render_many(req, resource, [row], shape)[0], parse_fields(req))}
+    fields = parse_fields(req, resource.conventions.field_separator)
+    return {resource.name: _select_fields(render_many(req, resource, [row], shape)[0], fields)}
 
 
 def _select_fields(document: Row, fields: frozenset[str]) -> Row:
@@ -52,7 +59,9 @@ def build_list_handler(resource: Resource, brief: View | None = None, shape: str
             page = lists.fetch_page(c, caller, resource, search)
             if brief is None and resource.needs_derive(search.fields):
                 resource.derive(c, page.rows)
-        rendered = brief.render_list(page.rows, req) if brief else render_many(req, resource, page.rows, shape)
+        rendered = (
+            brief.render_list(page.rows, req) if brief else render_many(req, resource, page.rows, shape, search.fields)
+        )
         return conventions.document(
             req, resource, [_select_fields(document, search.fields) for document in rendered], page
         )

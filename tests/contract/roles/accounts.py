@@ -65,7 +65,7 @@ def set_quotas(accounts: Accounts, service: str, limit: int, *names: str, role: 
     """Give the project of a role this limit for some quotas, or for all."""
     path, word, _ = _SETS[service]
     wanted: dict[str, Any] = dict.fromkeys(names or defaults(accounts, service), limit)
-    wanted |= {"force": True} if service == "compute" else {}
+    wanted |= {} if service == "volume" else {"force": True}
     path, admin = f"{path}/{accounts[role].project}", accounts["admin"]
     if service == "volume":  # it has no `force`, but compares only a project's existing limits with the usage
         wanted = admin.get(path, service="", **_VERSION)[word] | wanted

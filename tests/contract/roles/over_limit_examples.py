@@ -64,7 +64,7 @@ LISTS: Mapping[str, Callable[[int], Any]] = {
     "allocation_pools": _each(lambda n: {"start": f"10.9.0.{2 * n + 2}", "end": f"10.9.0.{2 * n + 2}"}),
     "allowed_address_pairs": _each(lambda n: {"ip_address": f"10.1.0.{n}"}),
     "fixed_ips": _each(lambda n: {"ip_address": f"10.9.0.{n + 10}"}),
-    "extra_dhcp_opts": _each(lambda n: {"opt_name": f"o{n}"}),
+    "extra_dhcp_opts": _each(lambda n: {"opt_name": f"o{n}", "opt_value": "v"}),
     "prefixes": _each(lambda n: f"10.{2 * n}.0.0/16"),
     "addresses": _each(lambda n: f"10.{n // 256}.{n % 256}.0/24"),
     "metadata": labels,

@@ -142,6 +142,11 @@ class Run:
         """Have the administrator delete a path at the end of the case."""
         self._created.append((endpoint or self.anonymous.endpoint, path))
 
+    def delete_now(self, path):
+        """Have the administrator delete a resource that the case has created."""
+        if self._operator.on(self.anonymous.endpoint).delete(path).status < 300:
+            self._created.remove((self.anonymous.endpoint, path))
+
     project = cached_property(lambda self: self._create("project", "project"))
     other_project = cached_property(lambda self: self._create("project", "other-project"))
     member = cached_property(lambda self: self._add_user("member", "member"))

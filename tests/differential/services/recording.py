@@ -30,7 +30,7 @@ def run_case(cloud, admin_token, service, name):
     run, error = Run(cloud, service.endpoint, admin_token), ""
     try:
         service.cases[name](run)
-    except (AssertionError, LookupError, TypeError, ValueError):
+    except (AssertionError, LookupError, OSError, TypeError, ValueError):
         error = traceback.format_exc(limit=-3)
     left = run.clean()
     return run, error or (f"could not delete {left}" if left else "")

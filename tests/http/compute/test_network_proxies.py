@@ -119,7 +119,7 @@ def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: Comput
     own = {"name": "proxied", "tenant_id": old.project}
     assert found == {
         "tcp": (80, {"cidr": "192.0.2.7/24"}, {}),
-        "icmp": (-1, {"cidr": "2001:db8::/32"}, {}),
+        "ipv6-icmp": (-1, {"cidr": "2001:db8::/32"}, {}),
         None: (None, {}, own),
     }
     for rule in shown:
@@ -178,7 +178,7 @@ def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: ComputeClient,
 
 
 def test_the_quotas_of_the_network_service_hold(old: ComputeClient, admin: ComputeClient) -> None:
-    quotas, limits = f"/quotas/{old.project}", {"quota": {"security_group": 0, "floatingip": 0}}
+    quotas, limits = f"/quotas/{old.project}", {"quota": {"security_group": 0, "floatingip": 0, "force": True}}
     admin.ok("PUT", quotas, limits, service=NETWORK)
     try:
         body = {"security_group": {"name": "more", "description": ""}}

@@ -18,6 +18,8 @@ from kilonova.sql.engine import Database
 from tests.databases import create_sqlite
 from tests.support.api_client import ApiClient, Response, call_wsgi
 
+OTHER_PROJECT = "0b" * 16  # RBAC policies take only ids
+
 
 @dataclass
 class RecordingNotifier:
@@ -94,7 +96,7 @@ def manager(app: AppWithEvents) -> NetworkClient:
 
 @pytest.fixture
 def other(app: AppWithEvents) -> NetworkClient:
-    return NetworkClient(app, "pother", ("member", "reader"))
+    return NetworkClient(app, OTHER_PROJECT, ("member", "reader"))
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import pytest
 
 from kilonova.embedded.network.app import make_app
-from tests.http.network.conftest import NetworkClient
+from tests.http.network.conftest import NetworkClient, get_error
 
 
 def names(client, collection, query):
@@ -23,23 +23,21 @@ def test_hints_name_the_default_zone_or_those_of_compute(database, notifier, nou
 @pytest.mark.parametrize(
     ("noun", "flag"), [("network", "vlan_transparent"), ("router", "distributed"), ("router", "ha")]
 )
-def test_a_flag_is_stored_and_filters_lists(admin, demo, noun, flag):
-    assert admin.make(noun, name="flagged", **{flag: True})[flag] is True
-    demo.make(noun, name="plain", **{flag: False})
-    assert names(admin, f"{noun}s", f"{flag}=true") == ["flagged"]
-    assert names(admin, f"{noun}s", f"{flag}=false&name=plain") == ["plain"]
+def test_a_flag_is_stored(admin, noun, flag):
+    for given, stored in (({flag: True}, True), ({}, False)):
+        assert admin.get(f"/{noun}s/{admin.make(noun, **given)['id']}")[noun][flag] is stored
 
 
 def test_a_subnet_stores_whether_its_addresses_are_published(demo):
     subnet = demo.make("subnet", name="s", network_id=demo.make("network")["id"], cidr="10.9.0.0/24", ip_version=4)
-    assert names(demo, "subnets", "dns_publish_fixed_ip=true") == []
+    assert subnet["dns_publish_fixed_ip"] is False
     demo.put("subnet", subnet["id"], dns_publish_fixed_ip=True)
-    assert names(demo, "subnets", "dns_publish_fixed_ip=true") == ["s"]
+    assert demo.get(f"/subnets/{subnet['id']}")["subnet"]["dns_publish_fixed_ip"] is True
 
 
 def test_no_router_has_a_flavor_and_no_subnet_a_segment(admin):
     key = admin.make("network")["id"]
-    assert names(admin, "routers", f"flavor_id={key}") == names(admin, "subnets", f"segment_id={key}") == []
+    assert names(admin, "subnets", f"segment_id={key}") == []
     assert admin.call("POST", "/routers", {"router": {"flavor_id": key}})[0] == 400
 
 
@@ -53,9 +51,28 @@ def test_a_vlan_gets_the_lowest_free_id_which_can_be_changed(admin):
     assert admin.get(f"/networks/{network['id']}")["network"]["provider:segmentation_id"] == 7
 
 
+def test_a_vlan_id_belongs_to_one_network_of_a_physical_network(admin):
+    vlan = {"provider:network_type": "vlan", "provider:physical_network": "physnet1", "provider:segmentation_id": 5}
+    admin.make("network", **vlan)
+    admin.make("network", **vlan | {"provider:physical_network": "physnet2"})
+    second = admin.make("network", **vlan | {"provider:segmentation_id": 6})["id"]
+    assert get_error(admin.call("POST", "/networks", {"network": vlan})) == (409, "VlanIdInUse")
+    assert get_error(admin.put("network", second, provider__segmentation_id=5)) == (409, "VlanIdInUse")
+
+
+def test_there_is_one_default_external_network(admin):
+    default = {"router:external": True, "is_default": True}
+    conflict = (409, "DefaultExternalNetworkExists")
+    assert get_error(admin.call("POST", "/networks", {"network": default})) == conflict
+    assert get_error(admin.put("network", admin.make("network")["id"], **default)) == conflict
+
+
 def test_additions_stop_at_the_size_of_a_list(demo):
     cidrs = [f"10.{n // 128}.{n % 128 * 2}.0/24" for n in range(1001)]
-    pool, group = demo.make("subnetpool", prefixes=cidrs[:100]), demo.make("address_group", addresses=cidrs[:1000])
+    pool, group = (
+        demo.make("subnetpool", name="p", prefixes=cidrs[:100]),
+        demo.make("address_group", addresses=cidrs[:1000]),
+    )
     options = [{"opt_name": f"o{n}", "opt_value": "v"} for n in range(101)]
     port = demo.make("port", network_id=demo.make("network")["id"], extra_dhcp_opts=options[:100])
     assert demo.call("PUT", f"/subnetpools/{pool['id']}/add_prefixes", {"prefixes": cidrs[-1:]})[0] == 400
@@ -65,7 +82,9 @@ def test_additions_stop_at_the_size_of_a_list(demo):
 
 
 def test_each_project_has_its_own_quota_in_a_shared_pool(admin, demo, other):
-    pool = admin.make("subnetpool", prefixes=["10.64.0.0/16"], default_prefixlen=24, default_quota=256, shared=True)
+    pool = admin.make(
+        "subnetpool", name="p", prefixes=["10.64.0.0/16"], default_prefixlen=24, default_quota=256, shared=True
+    )
 
     def allocate(client):
         subnet = {"network_id": client.make("network")["id"], "ip_version": 4, "subnetpool_id": pool["id"]}

@@ -149,4 +149,6 @@ def test_only_an_administrator_connects_a_network_to_the_machine(
     for has_dataplane, status in ((False, 201), (True, 403)):
         member = NetworkClient(make_app(database, notifier=notifier, has_dataplane=has_dataplane), "p", ("member",))
         policy = {"object_type": "network", "object_id": member.make("network")["id"], "action": "access_as_external"}
-        assert member.call("POST", "/rbac-policies", {"rbac_policy": policy | {"target_tenant": "q"}})[0] == status
+        assert (
+            member.call("POST", "/rbac-policies", {"rbac_policy": policy | {"target_tenant": "0c" * 16}})[0] == status
+        )

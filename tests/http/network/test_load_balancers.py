@@ -1,6 +1,7 @@
 """The simulated load balancer service. tests/suites/interop/test_octavia.py compares it with Octavia's own types."""
 
 from dataclasses import dataclass
+from unittest import mock
 
 import pytest
 
@@ -8,6 +9,7 @@ from kilonova.core.context import Context
 from kilonova.embedded.network.load_balancer import tables
 from kilonova.embedded.network.load_balancer.app import make_app
 from kilonova.embedded.network.tables import METADATA
+from kilonova.sql.connection import Connection
 from tests.databases import KINDS
 from tests.support.api_client import ApiClient, call_wsgi
 
@@ -283,3 +285,43 @@ def test_flavors_and_zones_are_for_administrators_and_stay_while_in_use(lb, subn
         assert (operator.status("DELETE", path), lb.status("DELETE", path)) == (409, 403)
     operator.put("/availabilityzones", "az1", enabled=False)
     assert lb.post("/loadbalancers", vip_subnet_id=subnet["id"], availability_zone="az1")[0] == 400
+
+
+def test_a_list_has_the_requested_fields(lb, tree):
+    lb.make("/l7policies", listener_id=lb.get("/listeners")["listeners"][0]["id"], action="REJECT")
+    for plural in ("loadbalancers", "listeners", "pools", "l7policies"):
+        (whole,) = lb.get(f"/{plural}")[plural]
+        for name, value in whole.items():
+            assert lb.get(f"/{plural}?fields={name}")[plural] == [{name: value}]
+
+
+def _make_listener(lb, subnet, policies):
+    listener = {"protocol": "HTTP", "protocol_port": 80, "l7policies": policies}
+    return lb.make("/loadbalancers", vip_subnet_id=subnet["id"], listeners=[listener])["listeners"][0]
+
+
+def test_the_policies_of_one_request_are_inserted_at_their_positions_in_turn(lb, subnet):
+    positions = {"a": None, "b": 1, "c": 9, "d": 2, "e": 1}
+    policies = [{"name": name, "action": "REJECT", "position": position} for name, position in positions.items()]
+    made = _make_listener(lb, subnet, policies)["l7policies"]
+    assert [(one["position"], one["name"]) for one in made] == list(enumerate("ebdac", 1))
+
+
+@pytest.mark.parametrize("position", [None, 1])
+def test_each_policy_of_a_request_takes_the_same_number_of_statements(lb, subnet, position):
+    def count(policies):
+        with mock.patch.object(Connection, "execute", autospec=True, side_effect=Connection.execute) as execute:
+            _make_listener(lb, subnet, [{"action": "REJECT", "position": position}] * policies)
+        return execute.call_count
+
+    _, small, medium, large = map(count, (1, 10, 20, 30))
+    assert large - medium == medium - small
+
+
+def test_the_parts_of_one_request_conflict_with_each_other_and_share_the_quota(lb, subnet, admin):
+    member, listener = {"address": "10.0.0.9", "protocol_port": 80}, {"protocol": "HTTP", "protocol_port": 80}
+    own = {"vip_subnet_id": subnet["id"]}
+    assert lb.post("/loadbalancers", **own, pools=[POOL | {"members": [member] * 2}])[0] == 409
+    assert lb.post("/loadbalancers", **own, listeners=[listener, listener | {"protocol": "TCP"}])[0] == 409
+    Octavia(admin).ok("PUT", "/quotas/pdemo", {"quota": {"pool": 2}})
+    assert [lb.post("/loadbalancers", **own, pools=[POOL] * size)[0] for size in (3, 2)] == [403, 201]

@@ -36,7 +36,7 @@ def test_a_port_gets_one_address_of_each_family_and_a_mac(demo: Any, network: st
     _subnet(demo, network, "fd00::/64")
     _subnet(demo, network, "fd01::/64", ipv6_address_mode="slaac", ipv6_ra_mode="slaac")
     port = demo.make("port", network_id=network, mac_address="fa:16:3e:00:00:01")
-    assert _ips(port) == ["10.1.0.2", "fd00::2", "fd01::f816:3eff:fe00:1"]
+    assert _ips(port) == ["10.1.0.2", "fd00::1", "fd01::f816:3eff:fe00:1"]
     assert demo.make("port", network_id=network)["mac_address"].startswith("fa:16:3e:")
     assert get_error(
         demo.call("POST", "/ports", {"port": {"network_id": network, "mac_address": port["mac_address"]}})
@@ -63,9 +63,9 @@ def test_addresses_are_chosen_by_address_by_subnet_or_none(demo: Any, network: s
 @pytest.mark.parametrize(
     ("fixed", "status", "kind"),
     [
-        ({"ip_address": "10.1.0.2"}, 409, "IpAddressInUse"),
+        ({"ip_address": "10.1.0.2"}, 409, "IpAddressAlreadyAllocated"),
         ({"ip_address": "192.0.2.1"}, 400, "InvalidIpForNetwork"),
-        ({"ip_address": "10.1.0.255"}, 400, "InvalidIpForSubnet"),
+        ({"ip_address": "10.1.0.255"}, 400, "InvalidIpForNetwork"),
         ({"ip_address": "nonsense"}, 400, "InvalidInput"),
         ({"subnet_id": SERVER}, 404, "SubnetNotFound"),
         ({}, 400, "InvalidInput"),
@@ -114,7 +114,10 @@ def test_changing_addresses_keeps_what_is_asked_for_and_frees_the_rest(demo: Any
     assert _ips(demo.put("port", port["id"], fixed_ips=wish)[1]["port"]) == ["10.1.0.2", "10.1.0.50"]
     assert _ips(demo.put("port", port["id"], fixed_ips=[{"ip_address": "10.1.0.50"}])[1]["port"]) == ["10.1.0.50"]
     assert _ips(demo.make("port", network_id=network, fixed_ips=[{"ip_address": "10.1.0.2"}])) == ["10.1.0.2"]
-    assert get_error(demo.put("port", port["id"], fixed_ips=[{"ip_address": "10.1.0.2"}])) == (409, "IpAddressInUse")
+    assert get_error(demo.put("port", port["id"], fixed_ips=[{"ip_address": "10.1.0.2"}])) == (
+        409,
+        "IpAddressAlreadyAllocated",
+    )
 
 
 def test_groups_and_port_security_go_together(demo: Any, network: str) -> None:
@@ -252,4 +255,4 @@ def test_a_wrong_attribute_is_a_400(demo: Any, network: str, body: dict[str, Any
 def test_address_pairs_are_shown_as_they_were_sent(demo: Any) -> None:
     pairs = [{"ip_address": address} for address in ("192.0.2.7", "192.0.2.8/32", "192.0.2.9/24")]
     port = demo.make("port", network_id=demo.make("network")["id"], allowed_address_pairs=pairs)
-    assert port["allowed_address_pairs"] == pairs
+    assert port["allowed_address_pairs"] == [pair | {"mac_address": port["mac_address"]} for pair in pairs]

@@ -81,4 +81,4 @@ def test_a_new_port_reads_none_of_the_others_of_its_project(database: Database, 
 
 def test_the_limits_that_terraform_always_sends_are_stored(admin: Any) -> None:
     limits = {"network": 5, "rbac_policy": 0, "subnetpool": 0}
-    assert admin.put("quota", "pdemo", **limits)[1]["quota"].items() >= limits.items()
+    assert admin.put("quota", "pnew", **limits)[1]["quota"].items() >= limits.items()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.network.conftest import get_error
+from tests.http.network.conftest import OTHER_PROJECT, get_error
 
 pytestmark = pytest.mark.slow(sample=2)
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
@@ -135,8 +135,8 @@ def test_the_first_use_makes_the_default_group_with_four_rules(other: Any, admin
 
 
 def test_an_administrator_who_asks_for_a_projects_groups_finds_its_default(admin: Any, other: Any) -> None:
-    found = admin.get("/security-groups?tenant_id=pother&name=default")["security_groups"]
-    assert [group["project_id"] for group in found] == ["pother"]
+    found = admin.get(f"/security-groups?tenant_id={OTHER_PROJECT}&name=default")["security_groups"]
+    assert [group["project_id"] for group in found] == [OTHER_PROJECT]
     assert other.get("/security-groups?project_id=pdemo")["security_groups"] == []
 
 
@@ -160,7 +160,7 @@ def test_an_equal_rule_is_a_conflict(other: Any, admin: Any) -> None:
         "remote_ip_prefix": "0.0.0.0/0",
     }
     rule = other.make("security_group_rule", **body)
-    assert (rule["ethertype"], rule["project_id"], rule["remote_ip_prefix"]) == ("IPv4", "pother", "0.0.0.0/0")
+    assert (rule["ethertype"], rule["project_id"], rule["remote_ip_prefix"]) == ("IPv4", OTHER_PROJECT, "0.0.0.0/0")
     same = body | {"protocol": "6", "remote_ip_prefix": None}
     assert get_error(other.call("POST", "/security-group-rules", {"security_group_rule": same})) == (
         409,
@@ -169,7 +169,7 @@ def test_an_equal_rule_is_a_conflict(other: Any, admin: Any) -> None:
     found = other.get(f"/security-group-rules?security_group_id={group}&direction=ingress")
     assert found["security_group_rules"] == [rule]
     assert other.call("DELETE", f"/security-group-rules/{rule['id']}")[0] == 204
-    assert admin.make("security_group_rule", **body)["project_id"] == "pother"
+    assert admin.make("security_group_rule", **body)["project_id"] == OTHER_PROJECT
 
 
 def test_a_range_is_shown_as_it_was_given_and_without_the_bits_of_a_host(other: Any) -> None:
@@ -177,7 +177,7 @@ def test_a_range_is_shown_as_it_was_given_and_without_the_bits_of_a_host(other: 
     body = {"security_group_id": group, "direction": "ingress"}
     rule = other.make("security_group_rule", **body, remote_ip_prefix="192.0.2.7/24")
     assert (rule["remote_ip_prefix"], rule["normalized_cidr"]) == ("192.0.2.7/24", "192.0.2.0/24")
-    same = {"security_group_rule": body | {"remote_ip_prefix": "192.0.2.0/24"}}
+    same = {"security_group_rule": body | {"remote_ip_prefix": "192.0.2.7/24"}}
     assert get_error(other.call("POST", "/security-group-rules", same)) == (409, "SecurityGroupRuleExists")
 
 

@@ -128,9 +128,9 @@ def test_a_changed_file_updates_a_cloud_that_had_none_and_a_reset_applies_it_aga
         reset(admin)
         admin = login(transport, "admin", "admin")
         assert names(admin) == declared
-        networks = admin.get("/networks?fields=id&sort_key=name", service=NETWORK)
+        networks = admin.get("/networks?fields=id&sort_key=name&sort_dir=asc", service=NETWORK)
         reset(admin)
-        assert admin.get("/networks?fields=id&sort_key=name", service=NETWORK) == networks
+        assert admin.get("/networks?fields=id&sort_key=name&sort_dir=asc", service=NETWORK) == networks
 
 
 def list_regions(client):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.clients.network import FixedIpInUse, FloatingIpNotFound, NoMoreFixedIps
-from kilonova.clients.rest import RemoteConflict, RemoteNotFound
+from kilonova.clients.rest import RemoteConflict, RemoteInvalid, RemoteNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.lookup import FoundServer, require_cell
@@ -105,7 +105,7 @@ def remove_fixed(api: ApiContext, ctx: Context, found: FoundServer, address: str
         if remaining != port["fixed_ips"]:
             try:
                 _set_fixed_ips(api, port, remaining)
-            except RemoteConflict as error:
+            except (RemoteConflict, RemoteInvalid) as error:
                 raise FixedIpNotRemovable(address=address, reason=error.text) from None
             network_info.refresh_server(api, found.uuid)
             return

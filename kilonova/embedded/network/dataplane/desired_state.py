@@ -28,14 +28,9 @@ from kilonova.embedded.network.dataplane.model import (
     Subnet,
     Topology,
 )
-from kilonova.embedded.network.ports import (
-    ROUTER_GATEWAY,
-    ROUTER_INTERFACE,
-    belongs_to_server,
-    get_bridge_name,
-    is_plugged,
-)
-from kilonova.embedded.network.security_groups import get_protocol_number
+from kilonova.embedded.network.device_owners import ROUTER_GATEWAY, ROUTER_INTERFACE, belongs_to_server
+from kilonova.embedded.network.ports import get_bridge_name, is_plugged
+from kilonova.embedded.network.security_group_rules import get_protocol_number
 from kilonova.sql.engine import Database
 
 

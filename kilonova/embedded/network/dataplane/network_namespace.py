@@ -25,9 +25,13 @@ _SYSCTLS: Final = {
 def list_service_addresses(network: Network) -> tuple[Interface, ...]:
     """Return the IP addresses of a network's namespace: the metadata addresses and one per IPv6 subnet.
 
-    dnsmasq needs an address in each IPv6 subnet; it gets the first, which is never allocated to a port.
+    dnsmasq needs an address in each IPv6 subnet; it gets the first, or the last if the first is the gateway.
     """
-    ipv6 = [ip_interface(subnet.prefix.with_prefixlen) for subnet in network.subnets if subnet.prefix.version == 6]
+    ipv6 = [
+        ip_interface(f"{subnet.prefix[-1 if subnet.gateway == subnet.prefix[0] else 0]}/{subnet.prefix.prefixlen}")
+        for subnet in network.subnets
+        if subnet.prefix.version == 6
+    ]
     usable = [
         address
         for address in ipv6

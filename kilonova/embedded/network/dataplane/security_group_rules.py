@@ -11,7 +11,7 @@ from typing import Final
 
 from kilonova.embedded.network.dataplane import nft
 from kilonova.embedded.network.dataplane.model import Group, Port, Prefix, Rule
-from kilonova.embedded.network.security_groups import ICMP
+from kilonova.embedded.network.security_group_rules import ICMP
 
 _MAX_RANGES_PER_RULE: Final = 200
 _ICMP_BY_VERSION: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}

@@ -21,7 +21,7 @@ from kilonova.embedded.network.api_conventions import NetworkContext
 from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback_forwarding
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.reconciler import Reconciler, ReconcileResult
-from kilonova.embedded.network.ports import belongs_to_server, build_event
+from kilonova.embedded.network.device_owners import belongs_to_server, build_event
 from kilonova.rootless.client import RootlessNamespace
 
 LOG = logging.getLogger(__name__)

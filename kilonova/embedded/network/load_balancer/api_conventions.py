@@ -112,7 +112,7 @@ def _search(req: Request, caller: Caller, resource: Resource) -> Search:
         _parse_order(req, resource),
         size=min(size, lists.MAX_PAGE) if size else None,
         marker=lists.get_query_value(req, "marker") or None,
-        fields=parse_fields(req),
+        fields=parse_fields(req, resource.conventions.field_separator),
     )
 
 
@@ -151,7 +151,9 @@ def _render_page(req: Request, resource: Resource, documents: list[Row], page: P
 
 # -- declarations ------------------------------------------------------------------------------------------------
 
-_FOR_PROJECTS: Final = Conventions(parse_body, _search, _render_page, require_writer, require_writer)
+_FOR_PROJECTS: Final = Conventions(
+    parse_body, _search, _render_page, require_writer, require_writer, field_separator=","
+)
 FOR_ADMINS: Final = replace(_FOR_PROJECTS, may_change=require_admin, may_delete=require_admin)
 
 TEXT: Final = field_types.TEXT
@@ -226,10 +228,10 @@ def lock_load_balancer(c: Connection, row: Row) -> Row:
     return found
 
 
-def insert_part(c: Connection, resource: Resource, row: Row, parent: Row) -> None:
+def insert_part(c: Connection, caller: Caller, resource: Resource, row: Row, parent: Row) -> None:
     """Insert a part into its parent's load balancer and project. Raises QuotaMet or ValidationFailure."""
     project = parent["project_id"]
     require(row["project_id"] in (None, project), f"a {resource.name} belongs to the project of its load balancer")
     row |= {"project_id": project, "loadbalancer_id": statuses.get_load_balancer_id(parent)}
-    quotas.claim(c, resource.rows, project)
+    quotas.claim(c, caller, resource.rows, project)
     resource.insert(c, row)

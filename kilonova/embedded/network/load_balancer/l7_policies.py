@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 from kilonova.embedded.database_access import Row
+from kilonova.embedded.list_queries import count, match_columns
 from kilonova.embedded.network import field_types
 from kilonova.embedded.network.load_balancer import protocols, tables
 from kilonova.embedded.network.load_balancer.api_conventions import (
@@ -40,8 +41,20 @@ def _create_policy(c: Connection, caller: Caller, row: Row) -> None:
     require(
         listener["protocol"] in ("HTTP", "TERMINATED_HTTPS"), f"a {listener['protocol']} listener has no L7 policies"
     )
-    row |= _resolve_action(c, listener, row, row) | {"position": _make_room(c, row, row["position"])}
-    insert_part(c, L7_POLICY, row, listener)
+    key, siblings = ("l7policies", listener["id"]), match_columns({"listener_id": listener["id"]})
+    last = caller.memo[key] = caller.read_once(key, lambda: count(c, tables.l7_policies.table, siblings)) + 1
+    position = last if row["position"] >= last else _make_room(c, row, row["position"])
+    row |= _resolve_action(c, listener, row, row) | {"position": position}
+    insert_part(c, caller, L7_POLICY, row, listener)
+
+
+def order_bodies(bodies: list[Row]) -> list[Row]:
+    """Return the bodies of a new listener's policies in their final order, so that none has to be renumbered."""
+    ordered: list[Row] = []
+    for body in bodies:
+        position = _LAST if body.get("position") is None else L7_POLICY.read("position", body["position"])
+        ordered.insert(position - 1, body | {"position": _LAST})
+    return ordered
 
 
 def _update_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
@@ -76,7 +89,8 @@ def _make_room(c: Connection, policy: Row, position: int) -> int:
     ]
     position = min(position, len(others) + 1)
     for index, other in enumerate(sorted(others, key=lambda row: row["position"]), 1):
-        tables.l7_policies.update(c, other["id"], {"position": index + (index >= position)})
+        if other["position"] != (new := index + (index >= position)):
+            tables.l7_policies.update(c, other["id"], {"position": new})
     return position
 
 
@@ -113,7 +127,7 @@ _EXACT: Final = ("SSL_CONN_HAS_CERT", "SSL_VERIFY_RESULT")
 
 def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
     _check_rule(row)
-    insert_part(c, L7_RULE, row, lock_parent(c, caller, L7_POLICY, row["l7policy_id"]))
+    insert_part(c, caller, L7_RULE, row, lock_parent(c, caller, L7_POLICY, row["l7policy_id"]))
 
 
 def _check_rule(row: Row) -> None:
@@ -124,7 +138,7 @@ def _check_rule(row: Row) -> None:
     if comparison == "REGEX":
         try:
             re.compile(row["value"])
-        except (re.error, OverflowError) as error:
+        except (re.error, OverflowError, RecursionError, ValueError) as error:
             require(False, f"the value is not a regular expression: {error}")
 
 

@@ -42,17 +42,21 @@ _HEADERS: Final = {"HTTP": _HTTP_HEADERS, _TLS: _HTTP_HEADERS | _TLS_HEADERS}
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     load_balancer = lock_parent(c, caller, LOAD_BALANCER, row["loadbalancer_id"])
     row |= _check(c, load_balancer, row)
-    for other in tables.listeners.find(c, {name: row[name] for name in ("loadbalancer_id", "protocol_port")}):
-        if _get_transport(other) == _get_transport(row):
-            raise errors.ResourceConflict(
-                f"Another listener on this load balancer is already using protocol {other['protocol']} "
-                f"and protocol_port {row['protocol_port']}"
-            )
-    insert_part(c, LISTENER, row, load_balancer)
+    siblings = {"loadbalancer_id": load_balancer["id"]}
+    taken = caller.read_once(
+        ("listeners", load_balancer["id"]),
+        lambda: {_get_socket(one): one for one in tables.listeners.find(c, siblings)},
+    )
+    if (other := taken.setdefault(_get_socket(row), row)) is not row:
+        raise errors.ResourceConflict(
+            f"Another listener on this load balancer is already using protocol {other['protocol']} "
+            f"and protocol_port {row['protocol_port']}"
+        )
+    insert_part(c, caller, LISTENER, row, load_balancer)
 
 
-def _get_transport(row: Row) -> str:
-    return str(row["protocol"]) if row["protocol"] in protocols.NOT_TCP else "TCP"
+def _get_socket(row: Row) -> tuple[str, int]:
+    return row["protocol"] if row["protocol"] in protocols.NOT_TCP else "TCP", row["protocol_port"]
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:

@@ -51,7 +51,7 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     require(row["project_id"], "name a project_id, or use a token that has a project")
     if row["project_id"] != caller.project_id and not caller.privileged:
         raise errors.NotAllowed
-    quotas.claim(c, tables.load_balancers, row["project_id"])
+    quotas.claim(c, caller, tables.load_balancers, row["project_id"])
     flavors.resolve(c, row)
     _check_port_settings(c, caller, row)
     row["owns_port"] = row["vip_port_id"] is None

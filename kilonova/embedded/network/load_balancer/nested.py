@@ -8,7 +8,7 @@ from kilonova.embedded.database_access import Row
 from kilonova.embedded.network.api_conventions import Request
 from kilonova.embedded.network.load_balancer import statuses
 from kilonova.embedded.network.load_balancer.api_conventions import require
-from kilonova.embedded.network.load_balancer.l7_policies import L7_POLICY, L7_RULE
+from kilonova.embedded.network.load_balancer.l7_policies import L7_POLICY, L7_RULE, order_bodies
 from kilonova.embedded.network.load_balancer.listeners import LISTENER
 from kilonova.embedded.network.load_balancer.load_balancers import LOAD_BALANCER
 from kilonova.embedded.network.load_balancer.pools import HEALTH_MONITOR, MEMBER, POOL
@@ -56,7 +56,7 @@ class _Request:
             require(row["name"] not in self._pools, "the pools of one request need different names")
             self._pools[row["name"]] = row["id"]
         for name, kind in _PARTS.get(resource, {}).items():
-            given = row.get(name) or []
+            given = order_bodies(row.get(name) or []) if kind is L7_POLICY else row.get(name) or []
             for part in given if isinstance(given, list) else [given]:
                 self.create(kind, part | {f"{resource.name}_id": row["id"]})
         return row

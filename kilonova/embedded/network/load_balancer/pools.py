@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Any, Final
 
 from kilonova.core import clock
@@ -44,14 +45,14 @@ def _create_pool(c: Connection, caller: Caller, row: Row) -> None:
     require(listener_id or row["loadbalancer_id"], "a pool needs a loadbalancer_id or a listener_id")
     row |= _check_pool(row)
     if not listener_id:
-        insert_part(c, POOL, row, lock_parent(c, caller, LOAD_BALANCER, row["loadbalancer_id"]))
+        insert_part(c, caller, POOL, row, lock_parent(c, caller, LOAD_BALANCER, row["loadbalancer_id"]))
         return
     listener = lock_parent(c, caller, LISTENER, listener_id)
     require(row["loadbalancer_id"] in (None, listener["loadbalancer_id"]), "the listener is of another load balancer")
     protocols.check_fit(listener, row)
     if listener["default_pool_id"]:
         raise errors.ResourceConflict("This listener already has a default pool")
-    insert_part(c, POOL, row, listener)
+    insert_part(c, caller, POOL, row, listener)
     tables.listeners.update(c, listener_id, {"default_pool_id": row["id"]})
 
 
@@ -121,7 +122,7 @@ POOL: Final[Resource] = declare(
 
 # -- members -----------------------------------------------------------------------------------------------------
 
-_MEMBER_KEY: Final = ("address", "protocol_port")
+_get_member_key: Final = itemgetter("address", "protocol_port")
 _RESET_IN_BATCHES: Final = ("admin_state_up", "weight", "backup", "monitor_address", "monitor_port")
 
 
@@ -134,11 +135,15 @@ def _check_member(c: Connection, caller: Caller, values: Row) -> None:
 def _create_member(c: Connection, caller: Caller, row: Row) -> None:
     pool = lock_parent(c, caller, POOL, row["pool_id"])
     _check_member(c, caller, row)
-    if tables.members.any(c, {name: row[name] for name in ("pool_id", *_MEMBER_KEY)}):
+    taken = caller.read_once(
+        ("members", pool["id"]), lambda: set(map(_get_member_key, tables.members.find(c, {"pool_id": pool["id"]})))
+    )
+    if _get_member_key(row) in taken:
         raise errors.ResourceConflict(
             f"Another member on this pool is already using ip {row['address']} on protocol_port {row['protocol_port']}"
         )
-    insert_part(c, MEMBER, row, pool)
+    taken.add(_get_member_key(row))
+    insert_part(c, caller, MEMBER, row, pool)
 
 
 def replace_members(caller: Caller, pool_id: str, bodies: Sequence[Any], *, additive: bool) -> None:
@@ -146,12 +151,12 @@ def replace_members(caller: Caller, pool_id: str, bodies: Sequence[Any], *, addi
     require_writer(caller)
     complete = [body | {"pool_id": pool_id} for body in bodies]
     parsed = [parse_body(MEMBER, caller, body, "create") for body in complete]
-    keys = [tuple(values[name] for name in _MEMBER_KEY) for values in parsed]
+    keys = list(map(_get_member_key, parsed))
     require(len(set(keys)) == len(keys), "a member may be named only once in a request")
 
     def work(c: Connection) -> None:
         lock_parent(c, caller, POOL, pool_id)
-        old = {tuple(row[name] for name in _MEMBER_KEY): row for row in tables.members.find(c, {"pool_id": pool_id})}
+        old = {_get_member_key(row): row for row in tables.members.find(c, {"pool_id": pool_id})}
         for key in () if additive else old.keys() - set(keys):
             tables.members.remove(c, old[key])
         for key, body, values in zip(keys, complete, parsed, strict=True):
@@ -203,7 +208,7 @@ def _create_monitor(c: Connection, caller: Caller, row: Row) -> None:
     row |= _check_monitor(row)
     if tables.health_monitors.any(c, {"pool_id": pool["id"]}):
         raise errors.ResourceConflict("This pool already has a health monitor")
-    insert_part(c, HEALTH_MONITOR, row, pool)
+    insert_part(c, caller, HEALTH_MONITOR, row, pool)
 
 
 def _update_monitor(c: Connection, caller: Caller, row: Row, changes: Row) -> None:

@@ -8,7 +8,7 @@ from kilonova.embedded.database_access import Row, Rows, transact
 from kilonova.embedded.list_queries import count, match_columns
 from kilonova.embedded.network.api_conventions import Op, Request
 from kilonova.embedded.network.load_balancer import errors, tables
-from kilonova.embedded.resource.definition import get_caller
+from kilonova.embedded.resource.definition import Caller, get_caller
 from kilonova.embedded.resource.project_limits import UNLIMITED
 from kilonova.http.fields import Field, Int, Obj, Query, wrap
 from kilonova.sql.connection import Connection
@@ -27,12 +27,14 @@ _ALIASES: Final = {"load_balancer": "loadbalancer", "health_monitor": "healthmon
 _DEFAULTS: Final = dict.fromkeys(_LIMITED.values(), 1000) | {"member": 10_000}
 
 
-def claim(c: Connection, rows: Rows, project: str) -> None:
+def claim(c: Connection, caller: Caller, rows: Rows, project: str) -> None:
     """Lock the project's own quota if it has one, and raise QuotaMet if it does not allow one more row in the table."""
     quota = tables.quotas.get(c, project, lock=True)
-    limit = (_DEFAULTS | (quota["limits"] if quota else {}))[_LIMITED[rows]]
-    if limit != UNLIMITED and count(c, rows.table, match_columns({"project_id": project})) >= limit:
-        raise errors.QuotaMet(resource=_LIMITED[rows])
+    limit, key = (_DEFAULTS | (quota["limits"] if quota else {}))[_LIMITED[rows]], ("usage", rows, project)
+    if limit != UNLIMITED:
+        if caller.read_once(key, lambda: count(c, rows.table, match_columns({"project_id": project}))) >= limit:
+            raise errors.QuotaMet(resource=_LIMITED[rows])
+        caller.memo[key] += 1
 
 
 def _render(limits: Row) -> Row:

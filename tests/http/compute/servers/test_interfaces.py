@@ -139,7 +139,7 @@ def test_what_cannot_be_attached_is_refused_and_leaves_nothing(
 
 def test_the_port_quota_counts(demo: ComputeClient, admin: ComputeClient, server: dict[str, Any], private: str) -> None:
     quota = f"/quotas/{demo.project}"
-    admin.ok("PUT", quota, {"quota": {"port": 0}}, service=NETWORK)
+    admin.ok("PUT", quota, {"quota": {"port": 0, "force": True}}, service=NETWORK)
     try:
         assert "uota" in attach(demo, server, 403, net_id=private)
     finally:

@@ -105,7 +105,7 @@ def test_a_network_is_not_made_automatically_without_a_default_external_one(
 
 def test_the_quota_for_ports_holds_for_new_servers(member: ComputeClient, admin: ComputeClient) -> None:
     mine = network(member)
-    admin.ok("PUT", f"/quotas/{member.project}", {"quota": {"port": 0}}, service=NETWORK)
+    admin.ok("PUT", f"/quotas/{member.project}", {"quota": {"port": 0, "force": True}}, service=NETWORK)
     said = member.refused(403, "POST", "/servers", build_server_body(member, networks=[{"uuid": mine}]))
     assert said.startswith("Quota exceeded for ports: Requested 1, but already used 0 of 0 ports.")
     admin.ok("DELETE", f"/quotas/{member.project}", service=NETWORK)
