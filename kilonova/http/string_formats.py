@@ -143,7 +143,10 @@ def register(format_name: str, check: Callable[[str], bool], error_text: str) ->
     """Register a resource-specific string format. Call this before its operations are compiled.
 
     error_text: the explanation for users whose value does not match.
+    Raises ValueError if the name is taken, because all services of a process share the formats.
     """
+    if format_name in FORMATS:
+        raise ValueError(f"There is a string format {format_name} already.")
     FORMATS[format_name], _ERROR_TEXTS[format_name] = check, error_text
 
 

@@ -45,7 +45,7 @@ def _is_name(text: str) -> bool:
 
 string_formats.register("route", _is_route, "It is not a range without host bits, such as 10.0.0.0/24.")
 string_formats.register("subnet", lambda text: _is_cidr(text) and "/" in text, "It is not a range such as 10.0.0.0/24.")
-string_formats.register("printable", _is_name, "It has control characters, or spaces at its beginning or end.")
+string_formats.register("network-name", _is_name, "It has control characters, or spaces at its beginning or end.")
 string_formats.register("mac", _is_mac, "It is not a unicast MAC address.")
 string_formats.register("cidr", _is_cidr, "It is not an address range such as 10.0.0.0/24.")
 
@@ -121,7 +121,7 @@ def _or_empty(word: str) -> Str:
 
 
 TEXT = text()
-NAME = Str(max=255, format="printable")
+NAME = Str(max=255, format="network-name")
 PROJECT = Str(1, 255)
 FLAG = Converted(
     Raw({"type": ["boolean", "integer", "string"], "maxLength": 10}),

@@ -171,7 +171,7 @@ SUBNET_POOL = sharing.make_shareable("subnetpool", Resource(
     "subnetpool", "subnetpools", subnet_pools, errors.SubnetPoolNotFound, CONVENTIONS,
     (
         *STANDARD,
-        Attribute("name", Str(1, 255, format="printable"), REQUIRED),
+        Attribute("name", Str(1, 255, format="network-name"), REQUIRED),
         TAGS,
         Attribute("prefixes", _PREFIXES, REQUIRED),
         Attribute("ip_version"),
