@@ -11,13 +11,14 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import partial
+from functools import lru_cache, partial
 from itertools import groupby
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell, read_each
 from kilonova.core import clock, liveness
+from kilonova.core.humanize import to_natural_key
 from kilonova.core.states import to_status
 from kilonova.db.queries import cloud_overview, zones
 from kilonova.db.queries.cloud_overview import HostRow, ServerRow, ServiceRow
@@ -29,6 +30,7 @@ _MAX_SERVERS: Final = 20_000  # per cell
 _RESOURCES: Final = ("vcpus", "memory_mb", "disk_gb")
 _VERSION_SECONDS: Final = 15
 """Maximum lifetime of a version. Some changes, such as a missed heartbeat, update no timestamp in the tables."""
+_get_order: Final = lru_cache(maxsize=2**15)(to_natural_key)  # each poll sorts all hosts
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,12 +65,13 @@ def read(api: ApiContext, selection: HostSelection) -> Doc:
     """
     zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.get_all_by_host(api.cells.api))
     cells = list(read_each(api, cloud_overview.list_hosts))
-    hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
+    hosts = [row for _, rows in cells for row in rows or ()]
+    hosts.sort(key=lambda row: (_get_order(zone_of[row.name]), _get_order(row.name)))
     grouped = len(hosts) > MAX_HOSTS and not selection.zone and not selection.search
     text = selection.search.lower()
     matching = [row.name for row in hosts if selection.zone in ("", zone_of[row.name]) and text in row.name.lower()]
     if grouped:
-        matching = sorted(set(selection.named).intersection(matching))
+        matching = sorted(set(selection.named).intersection(matching), key=_get_order)
     servers = _list_servers_by_host(api, matching[selection.offset : selection.offset + MAX_HOSTS])
     if sum(map(len, servers.values())) < _MAX_SERVERS:
         hosts = [_refresh_usage(row, servers[row.name]) if row.name in servers else row for row in hosts]
@@ -95,7 +98,7 @@ def read_problems(api: ApiContext) -> Doc:
     found = read_each(api, partial(cloud_overview.list_doubtful_hosts, since=since))
     services = {row.name: row for _, rows in found for row in rows or ()}
     state_of = {name: state for name, state in _get_host_states(api, list(services.values())).items() if state != "up"}
-    names = sorted(state_of, key=lambda name: (state_of[name] != "down", name))[:MAX_HOSTS]
+    names = sorted(state_of, key=lambda name: (state_of[name] != "down", _get_order(name)))[:MAX_HOSTS]
     servers: Counter[str] = Counter()
     for _, counts in read_each(api, partial(cloud_overview.count_servers_by_host, names=names)) if names else ():
         servers.update(counts)

@@ -8,6 +8,7 @@ workflow in `workflows.moves.batch` runs the migrations.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
@@ -29,7 +30,7 @@ from kilonova.core.errors import Conflict, Forbidden, NotFound
 from kilonova.core.image_properties import is_true
 from kilonova.core.scheduling.move_plan import HostRule, Preference
 from kilonova.core.server import Server
-from kilonova.db.queries import host_workload, move_batches, move_planning, servers
+from kilonova.db.queries import host_workload, move_batches, move_planning, servers, zones
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.move_batches import UNFINISHED, Batch, Member
 from kilonova.db.queries.move_planning import MoveFacts
@@ -252,6 +253,13 @@ def plan_drain(
     planned = api.bus.call(plan_moves, message, ctx=ctx)
     losing = {uuid for uuid, index in rule_of.items() if planned.hosts.get(uuid) not in protecting.sets[index]}
     reasons |= {uuid: reason + describe_harmful(harmful - {host}) for uuid, reason in planned.reasons.items()}
+    zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.get_all_by_host(api.cells.api))
+
+    def explain(server: Server) -> str:
+        old, new = zone_of[server.host or host], zone_of[planned.hosts[server.uuid]]
+        text = f"Drains {server.host}." + (f" Its zone changes from {old} to {new}." if old != new else "")
+        return text + (f" {protection.PROTECTION_LOST}" if server.uuid in losing else "")
+
     return [
         Member(server.uuid, server.display_name, "stays", reason=reasons[server.uuid], source=server.host)
         if server.uuid in reasons
@@ -262,7 +270,7 @@ def plan_drain(
             destination=planned.hosts[server.uuid],
             cross_cell=server.uuid in crossing,
             source=server.host,
-            move_reason=f"Drains {server.host}." + (f" {protection.PROTECTION_LOST}" if server.uuid in losing else ""),
+            move_reason=explain(server),
             loses_protection=server.uuid in losing,
         )
         for server in host_servers

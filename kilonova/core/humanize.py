@@ -11,10 +11,9 @@ def format_count(number: int, noun: str) -> str:
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def to_natural_key(name: str) -> list[tuple[int, str]]:
+def to_natural_key(name: str) -> tuple[str, str]:
     """Return a key that sorts the numbers in names by value: `compute-4` before `compute-10`."""
-    parts = re.split(r"([0-9]+)", name)
-    return [(len(part.lstrip("0")), part.lstrip("0")) if index % 2 else (0, part) for index, part in enumerate(parts)]
+    return re.sub(r"[0-9]+", lambda number: number[0].zfill(20), name), name
 
 
 def format_list(names: Sequence[str], limit: int = 10) -> str:

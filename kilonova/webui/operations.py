@@ -22,8 +22,8 @@ NO_STORE: Final = ("Cache-Control", "no-store")
 
 
 def describe(req: PageRequest) -> dict[str, Any]:
-    """List the APIs served at the web UI's address, and say whether one-time sign-in keys are accepted."""
-    return {"services": req.api.services, "keys": req.api.owner is not None}
+    """List the APIs served at the web UI's address, and say if keys are accepted and if guests are simulated."""
+    return {"services": req.api.services, "keys": req.api.owner is not None, "simulated": req.api.simulated}
 
 
 def issue_token(method: Method, req: PageRequest) -> Response:

@@ -17,6 +17,7 @@ from kilonova.webui.sign_in import WebUiContext
 READS: Final = {
     "own-projects": ("keystone", "/auth/projects"),
     "projects": ("keystone", "/projects"),
+    "users": ("keystone", "/users"),
     "networks": ("neutron", "/v2.0/networks"),
     "subnets": ("neutron", "/v2.0/subnets"),
     "routers": ("neutron", "/v2.0/routers"),

@@ -43,10 +43,11 @@ class KeyRefused(Unauthenticated):
 
 @dataclass(frozen=True, slots=True)
 class KeySignInSettings:
-    """The data needed for sign-in by one-time key: the directory with the keys, and the password of user admin."""
+    """The data needed for sign-in by one-time key: the directory with the keys, and admin's password and project."""
 
     state_dir: Path
     admin_password: str = field(repr=False)
+    project: str = "admin"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +63,7 @@ class WebUiContext:
     service_user: this process's service user.
 
     owner: the settings for sign-in by one-time key; None if such keys are not accepted.
+    simulated: all guests are known to be simulated.
     """
 
     services: tuple[str, ...]
@@ -71,6 +73,7 @@ class WebUiContext:
     connect: Callable[[str], RestClient]
     service_user: str = ""
     owner: KeySignInSettings | None = None
+    simulated: bool = False
     slots: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(_MAX_CONCURRENT))
     read_slots: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(_MAX_CONCURRENT_READS))
 
@@ -134,7 +137,12 @@ def by_key(page: WebUiContext, client: str, host: str, key: str) -> Login:
     owner = find_key_owner(page, host, key)
     if owner is None:
         raise KeyRefused
-    login = by_password(page, client, "admin", owner.admin_password, "admin")  # if this fails, the key stays valid
+    try:  # if this fails, the key stays valid
+        login = by_password(page, client, "admin", owner.admin_password, owner.project)
+    except SignInRefused:  # the project is gone, or admin has no role in it any more
+        login = None
+    if login is None or not login.describe()["admin"]:
+        login = by_password(page, client, "admin", owner.admin_password, "admin")
     if not one_time_keys.consume(owner.state_dir, key):
         raise KeyRefused
     return replace(login, next_key=one_time_keys.issue(owner.state_dir))

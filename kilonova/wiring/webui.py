@@ -25,13 +25,15 @@ def add_web_ui(
     with_keys = (
         one_time_keys.is_loopback(settings.host) and not settings.temporary
     )  # no command issues keys for lab clouds
+    owner = KeySignInSettings(settings.state_dir, settings.secrets.admin_password, settings.project)
     page = WebUiContext(
         services=tuple(sorted(services)),
         consoles=_list_console_urls(conf),
         tokens_url=lambda: urljoin(settings.base_url, "/identity/v3/auth/tokens"),  # `apis` knows no URL prefix
         transport=partial(_create_client_transport, apis),
         connect=clients.rest,
-        owner=KeySignInSettings(settings.state_dir, settings.secrets.admin_password) if with_keys else None,
+        owner=owner if with_keys else None,
+        simulated=not settings.use_qemu and (conf.compute_driver or "simulated") == "simulated",
     )
     return make_app(page, apis, middleware.load_settings(conf))
 

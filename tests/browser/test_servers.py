@@ -33,7 +33,7 @@ def test_a_user_creates_changes_and_deletes_a_server(user_page: Page, cloud: Clo
     expect_status(page, "ACTIVE")
     expect(page.locator("dl")).to_contain_text("private, fixed")
     expect(page.locator("dl")).to_contain_text("cirros")
-    expect(page.get_by_role("region", name="Usage")).to_contain_text("policy does not let you")
+    expect(page.get_by_text("simulated", exact=True)).to_be_visible()
     expect(page.get_by_role("main")).not_to_contain_text("sim-")
 
     page.get_by_role("button", name="More actions").click()

@@ -87,7 +87,7 @@ def test_the_topology_shows_what_is_connected(page: Page, cloud: Cloud, screensh
     assert_accessible(page)
     button(page, "Show 8 more devices").click()
     expect(page.get_by_role("group", name="Network backend").get_by_role("listitem")).to_have_count(32)
-    button(page, "This project").click()
+    switch_project(page, "admin")
     expect(page.locator(".node b")).to_have_text(["public", "private"])  # external and shared
 
 
@@ -121,8 +121,9 @@ def test_an_administrator_sees_the_resources_of_all_projects_or_of_one(page: Pag
     follow(page, "Storage")
     expect(page.get_by_role("row", name="backups").get_by_role("cell", name="demo")).to_be_visible()
     button(page, "This project").click()
+    expect(page.get_by_role("heading", name="Volumes of project demo")).to_be_visible()
+    switch_project(page, "admin")
     expect(page.get_by_text("There are none.")).to_be_visible()
-    switch_project(page, "demo")
     expect(page.locator("td.name")).to_have_count(3)
 
 
@@ -131,13 +132,13 @@ def test_a_server_on_a_dead_host_is_evacuated_from_its_page(page: Page, cloud: C
     page.goto(f"{cloud.url}/#/servers/{find_servers(cloud, f'host={DOWN}&status=ACTIVE')[0]['id']}")
     expect(page.locator("h2 + .badge")).to_have_text("host down")
     expect(actions).to_have_text(["Evacuate", "Delete", "More actions"])
-    expect(page.get_by_role("region", name="Usage")).to_contain_text("The host is down")
+    expect(page.get_by_role("alert")).to_contain_text("The host is down")
     actions.first.click()
     submit_dialog(page)
     expect(page.locator("h2 + .badge")).to_have_text("SHUTOFF")
     button(page, "Start").click()
     expect(actions).to_have_text(["Stop", "Reboot", "Resize", "Delete", "More actions"])
-    expect(page.get_by_role("region", name="Usage")).to_contain_text("CPU time")
+    expect(page.get_by_role("alert")).to_be_hidden()
     screenshot(page, "page-server")
     actions.last.click()
     assert_accessible(page)

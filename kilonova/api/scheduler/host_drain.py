@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.api.scheduler.request_types import SchedulerRequest
+from kilonova.api.scheduler.request_types import OPTIONAL, SchedulerRequest, is_optional
 from kilonova.compute import move_batches
 from kilonova.http.fields import Enum, Field, Int, Obj, Param, Query, wrap
 from kilonova.http.operation import Op
@@ -31,8 +31,13 @@ def index(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show the latest drain or restore of a host, with the status of each server."""
-    return {"batch": msgspec.to_builtins(move_batches.get_latest(req.api, req.path["host"]))}
+    """Show the latest drain or restore of a host, with each server's status. With `optional`, none gives null."""
+    try:
+        return {"batch": msgspec.to_builtins(move_batches.get_latest(req.api, req.path["host"]))}
+    except move_batches.BatchNotFound:
+        if not is_optional(req):
+            raise
+        return {"batch": None}
 
 
 def control(req: SchedulerRequest) -> dict[str, Any]:
@@ -53,7 +58,7 @@ _CONTROL = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND
 OPS: Final = (
     Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", query=_PLAN, errors=(404, 409, 503)),
     Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(400, 404, 409)),
-    Op("GET", _BATCH, show, policy=_RULE + "show", errors=(404,)),
+    Op("GET", _BATCH, show, policy=_RULE + "show", query=OPTIONAL, errors=(404,)),
     Op("GET", "/batches", index, policy=_RULE + "show"),
     Op("PUT", _BATCH, control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),
 )

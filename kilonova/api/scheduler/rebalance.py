@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.api.scheduler.request_types import SchedulerRequest
+from kilonova.api.scheduler.request_types import OPTIONAL, SchedulerRequest, is_optional
 from kilonova.compute import move_batches, rebalance, rebalance_plan
 from kilonova.compute.rebalance_plan import RebalanceRequest
 from kilonova.conf.groups.rebalance import MAX_MOVES, MAX_PARALLEL
@@ -46,7 +46,10 @@ def start(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show the latest rebalancing, with the status of each move."""
+    """Show the latest rebalancing, with the status of each move. With `optional`, none gives null and not 404."""
+    if is_optional(req):
+        latest = rebalance.find_latest(req.api)
+        return _format(latest) if latest else {"rebalance": None}
     return _format(rebalance.get_latest(req.api))
 
 
@@ -71,6 +74,6 @@ _CONTROL = wrap("rebalance", Obj(Field("order", Enum(*move_batches.STATUS_BY_COM
 OPS: Final = (
     Op("GET", "/rebalance-plan", plan, policy=_RULE + "plan", query=_PLAN, errors=(400, 404, 503)),
     Op("POST", "/rebalance", start, policy=_RULE + "start", body=_START, ok=202, errors=(400, 404, 409, 503)),
-    Op("GET", "/rebalance", show, policy=_RULE + "show", errors=(404,)),
+    Op("GET", "/rebalance", show, policy=_RULE + "show", query=OPTIONAL, errors=(404,)),
     Op("PUT", "/rebalance", control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),
 )

@@ -15,7 +15,7 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
-from kilonova.core.humanize import format_count, format_list
+from kilonova.core.humanize import format_count, format_list, to_natural_key
 from kilonova.core.scheduling.eligibility import MAX_COLUMNS, Cell, Column, Rejection, Row, Subject
 from kilonova.core.scheduling.errors import EligibilityBusy, NoValidHost, UnknownAggregate
 from kilonova.core.scheduling.request_spec import RequestSpec
@@ -55,9 +55,9 @@ def build_columns(snapshot: HostSnapshot, names: Sequence[str] | None) -> tuple[
     for name in selected[:MAX_COLUMNS]:
         if name not in aggregates:
             raise UnknownAggregate(name=name)
-        members = sorted(hosts & aggregates[name].hosts)
+        members = sorted(hosts & aggregates[name].hosts, key=to_natural_key)
         columns.append((Column(name, len(members), aggregates[name].metadata), members))
-    others = sorted(hosts - snapshot.aggregates.by_host.keys())
+    others = sorted(hosts - snapshot.aggregates.by_host.keys(), key=to_natural_key)
     return [*columns, (Column(None, len(others), {}), others)], len(selected) - len(columns)
 
 

@@ -11,8 +11,8 @@ const STORED = `kilonova-session ${ROOT.pathname}`; // lab clouds have the origi
 const NOBODY = { user: null, project: null, admin: false, fixed_project: false };
 const BUSY_RETRIES = 4;
 
-/** Who is signed in, the APIs at this address, whether it takes one-time keys, and whether it answers. */
-export const session = { ...NOBODY, services: [], keys: false, online: true, notice: null };
+/** Who is signed in, the APIs at this address, and whether it takes one-time keys, simulates guests, and answers. */
+export const session = { ...NOBODY, services: [], keys: false, simulated: false, online: true, notice: null };
 
 /** Fires "change" after `session` has changed. */
 export const sessionEvents = new EventTarget();

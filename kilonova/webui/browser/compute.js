@@ -1,6 +1,6 @@
 /** Calls of the Compute API, and the lists from which forms offer their options. */
 import { api } from "./api.js";
-import { memory, number } from "./format.js";
+import { compare, memory, number } from "./format.js";
 
 export const HOST = "OS-EXT-SRV-ATTR:host";
 export const TASK = "OS-EXT-STS:task_state";
@@ -48,7 +48,7 @@ export async function interfaces(server) {
 
 export async function hostNames() {
   const { hypervisors } = await compute("os-hypervisors?limit=200");
-  return hypervisors.map((hypervisor) => hypervisor.hypervisor_hostname);
+  return hypervisors.map((hypervisor) => hypervisor.hypervisor_hostname).sort(compare);
 }
 
 export async function zones() {

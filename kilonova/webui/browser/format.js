@@ -6,6 +6,9 @@ export const number = new Intl.NumberFormat("en", { maximumFractionDigits: 1 }).
 /** "1 host", "1,000 hosts". */
 export const count = (amount, noun) => `${number(amount)} ${noun}${amount === 1 ? "" : "s"}`;
 
+/** Compares names, and the numbers in them by value: compute-4 comes before compute-10. */
+export const compare = new Intl.Collator("en", { numeric: true }).compare;
+
 /** An amount of memory in the unit that suits it. */
 export function memory(megabytes) {
   if (megabytes < 1024) return `${number(megabytes)} MB`;

@@ -4,7 +4,7 @@ import { Problems } from "./health.js";
 import { useEvent, usePoll } from "./hooks.js";
 import { ProjectSwitch } from "./projects.js";
 import { SignIn } from "./sign-in.js";
-import { html, render, useEffect, useErrorBoundary } from "./ui.js";
+import { html, render, useEffect, useErrorBoundary, useState } from "./ui.js";
 import { VIEWS } from "./views.js";
 import { Problem } from "./widgets.js";
 
@@ -37,10 +37,20 @@ function route() {
 
 function Header({ views, current }) {
   const link = (row) => html`<a href="#/${row.path}" aria-current=${row === current ? "page" : null}>${row.title}</a>`;
+  const [open, setOpen] = useState(false); // the menu that holds navigation and account on a narrow screen
+  function closeByKey({ key, currentTarget }) {
+    if (key !== "Escape" || !open) return;
+    setOpen(false);
+    currentTarget.querySelector(".menu").focus();
+  }
   return html`
-    <header class="top">
+    <header class="top ${current && !open ? "folded" : ""}" onKeyDown=${closeByKey}>
       <a class="brand" href="#/${VIEWS[0].path}"><img src="page/icon.svg" alt="" />Kilonova</a>
-      <nav aria-label="Views">${views.map(link)}</nav>
+      ${current && html`
+        <button class="menu" aria-expanded=${open} aria-label="Menu: ${current.title}" onClick=${() => setOpen(!open)}>
+          ${current.title}
+        </button>`}
+      <nav aria-label="Views" onClick=${() => setOpen(false)}>${views.map(link)}</nav>
       <div class="row account">
         <span role="status">${!session.online && html`<span class="badge bad">No connection, retrying</span>`}</span>
         ${session.user && html`

@@ -1,7 +1,7 @@
-/** Read-only lists of the resources of other services, which are searched and sorted in the browser. */
+/** Read-only lists of resources, which are searched and sorted in the browser. */
 import { api, read, session } from "./api.js";
 import { compute } from "./compute.js";
-import { number } from "./format.js";
+import { compare, number } from "./format.js";
 import { HostDown, hostStateOf } from "./health.js";
 import { usePoll } from "./hooks.js";
 import { Scope, scopeName, showsAll, useProjectNames } from "./projects.js";
@@ -11,7 +11,7 @@ import { PollProblem } from "./widgets.js";
 
 const INTERVAL = 4000;
 const LIMIT = 1000;
-const compare = new Intl.Collator("en", { numeric: true }).compare;
+const MOST_USERS = 20; // whose key pairs are read, with a request for each
 
 const ownOnly = () => (showsAll() ? {} : { project_id: session.project.id });
 const allTenants = () => (showsAll() ? { all_tenants: 1 } : {});
@@ -21,6 +21,21 @@ const isOwn = (project) => !session.admin || showsAll() || project === session.p
 async function loadBalancers(query, signal) {
   if (!session.services.includes("load-balancer")) return { loadbalancers: [] };
   return api(`load-balancer/v2/lbaas/loadbalancers?${query}`, { signal });
+}
+
+const fromCompute = (path) => (query, signal) => compute(`${path}?${query}`, { signal });
+
+/** Key pairs belong to users. Only the embedded identity service is asked for all users: another may have very many. */
+async function keypairs(query, signal) {
+  const ofAll = showsAll() && session.services.includes("identity");
+  const { users } = ofAll ? await read("users", {}, signal) : { users: [] };
+  const owners = [session.user, ...users.filter(({ id }) => id !== session.user.id)];
+  const rows = [];
+  for (const { id, name } of owners.slice(0, MOST_USERS)) {
+    const answer = await compute(`os-keypairs?${query}${ofAll ? `&user_id=${id}` : ""}`, { signal });
+    rows.push(...answer.keypairs.map(({ keypair }) => ({ ...keypair, id: `${name} ${keypair.name}`, user: name })));
+  }
+  return { keypairs: rows, next: owners.length > MOST_USERS };
 }
 
 /**
@@ -36,7 +51,11 @@ const KINDS = {
   security_groups: { name: "security-groups", query: ownOnly },
   volumes: { query: allTenants },
   images: { keep: (row) => isOwn(row.owner) || row.visibility === "public" },
-  servers: { query: allTenants, load: (query, signal) => compute(`servers/detail?${query}`, { signal }) },
+  servers: { query: allTenants, load: fromCompute("servers/detail") },
+  flavors: { query: () => (showsAll() ? { is_public: "None" } : {}), load: fromCompute("flavors/detail") },
+  keypairs: { load: keypairs },
+  server_groups: { query: () => (showsAll() ? { all_projects: true } : {}), load: fromCompute("os-server-groups") },
+  aggregates: { load: (_, signal) => compute("os-aggregates", { signal }) },
   loadbalancers: { query: ownOnly, load: loadBalancers },
 };
 
@@ -74,7 +93,11 @@ export function serverLink(id, { servers }) {
 /** One value on each line. */
 export const lines = (values) => values.map((value) => html`<div>${value}</div>`);
 
-/** A view with a tab for each of `pages`: {path, title, kinds}, and either `columns` or the component `content`. */
+/**
+ * A view with a tab for each of `pages`: {path, title, kinds}, and either `columns` or the component `content`.
+ * owner(row): the id of a row's project; null if the rows have none.
+ * scoped: false if the rows are the same in each project.
+ */
 export function ResourceTabs({ view, pages, path }) {
   const page = pages.find((row) => row.path === path) ?? pages[0];
   const link = (row) => html`<a href="#/${view}/${row.path}" aria-current=${row === page}>${row.title}</a>`;
@@ -89,11 +112,11 @@ function Page({ page }) {
   const [search, setSearch] = useState("");
   return html`
     <div class="toolbar">
-      <h2>${page.title} of ${scopeName()}</h2>
+      <h2>${page.title}${page.owner !== null && ` of ${scopeName()}`}</h2>
       ${page.columns && html`
         <input type="search" aria-label="Search" placeholder="Name, address or id"
           onInput=${({ target }) => setSearch(target.value.trim().toLowerCase())} />`}
-      <${Scope} />
+      ${page.scoped !== false && html`<${Scope} />`}
     </div>
     <${Contents} key=${showsAll()} page=${page} search=${search} />`;
 }
@@ -111,7 +134,7 @@ function Contents({ page, search }) {
 /** The rows are those of the page's first kind. A column's `value(row, data)` is searched, sorted and shown. */
 function List({ page, data, search, projectName }) {
   const { title, kinds: [kind], owner = (row) => row.project_id } = page;
-  const project = showsAll() ? [{ title: "Project", value: (row) => projectName(owner(row)) }] : [];
+  const project = owner && showsAll() ? [{ title: "Project", value: (row) => projectName(owner(row)) }] : [];
   const declared = [page.columns[0], ...project, ...page.columns.slice(1)];
   const [order, setOrder] = useState({ key: declared[0].title });
   const text = (column, row) => String(column.value(row, data) ?? "");

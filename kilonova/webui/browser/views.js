@@ -10,6 +10,7 @@ export const VIEWS = [
   { path: "hosts", title: "Hosts", load: () => import("./hosts/view.js"), shown: ({ admin }) => admin },
   { path: "board", title: "Host eligibility", load: () => import("./board/view.js"), shown: ({ admin }) => admin },
   { path: "servers", title: "Servers", load: () => import("./servers/view.js") },
+  { path: "compute", title: "Compute", load: () => import("./compute/view.js") },
   { path: "networks", title: "Networks", load: () => import("./networks/view.js") },
   { path: "storage", title: "Storage", load: () => import("./storage/view.js") },
   { path: "quotas", title: "Quotas", load: () => import("./quotas/view.js") },

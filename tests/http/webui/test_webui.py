@@ -16,7 +16,7 @@ from kilonova.webui import one_time_keys, service_reads, session_cookie, static_
 from tests.support.api_client import Response
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import BASE, PASSWORD, ComputeClient
-from tests.support.resources import boot_bare, delete
+from tests.support.resources import IDENTITY, boot_bare, delete
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=2)
@@ -109,6 +109,24 @@ def test_a_key_works_once_and_only_by_a_loopback_name(admin: ComputeClient, dire
     assert (session["admin"], session["user"]["name"]) == (True, "admin")
     assert sign_in(admin, "key", key).status == 401
     assert sign_in(admin, "key", {"key": session["next_key"]}).status == 200
+
+
+def test_a_key_signs_in_to_demos_project_while_admin_has_its_role_there(admin: ComputeClient, directory: Path) -> None:
+    def get_project() -> Any:
+        return sign_in(admin, "key", {"key": one_time_keys.issue(directory)}).body["session"]["project"]
+
+    (role,) = admin.get("/roles?name=admin", service=IDENTITY)["roles"]
+    grant = f"/projects/{get_project()['id']}/users/{admin.user}/roles/{role['id']}"
+    admin.ok("DELETE", grant, service=IDENTITY)
+    assert get_project()["name"] == "admin"
+    admin.ok("PUT", grant, service=IDENTITY)
+    assert get_project()["name"] == "demo"
+
+
+@pytest.mark.parametrize(("path", "key"), [("/rebalance", "rebalance"), ("/hosts/sim-0001/batch", "batch")])
+def test_polls_can_ask_for_null_in_place_of_404(admin: ComputeClient, path: str, key: str) -> None:
+    assert admin.status("GET", path, service="/scheduler") == 404
+    assert admin.get(f"{path}?optional=true", service="/scheduler") == {key: None}
 
 
 def test_an_old_key_is_refused(admin: ComputeClient, directory: Path) -> None:
@@ -212,7 +230,7 @@ def test_other_services_are_read_with_the_rights_of_the_user(admin: ComputeClien
     tab = Tab(admin)
     tab.send("POST", "/password", DEMO)
     statuses = {name: tab.send("GET", f"/read/{name}").status for name in service_reads.READS}
-    assert statuses == dict.fromkeys(service_reads.READS, 200) | {"projects": 403}
+    assert statuses == dict.fromkeys(service_reads.READS, 200) | {"projects": 403, "users": 403}
     assert len(tab.send("GET", "/read/networks?limit=1").body["networks"]) == 1
     assert tab.send("GET", "/read/networks?fields=id").status == 400
 

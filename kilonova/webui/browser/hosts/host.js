@@ -29,7 +29,7 @@ export function HostPanel({ name, ha, setMarked }) {
     <${Recovery} key=${recovery.uuid} recovery=${recovery} onChange=${ha.reload} />`;
   return html`
     <${Panel} title=${name} onClose=${close}>
-      <${PollProblem} error=${map.error ?? latest.error} />
+      <${PollProblem} error=${map.error ?? (host && latest.error)} />
       ${map.data && !host && html`<p class="problem" role="alert">The host ${name} was not found.</p>`}
       ${host && html`
         <${HostFacts} host=${{ ...host, fenced: recovery && isFenced(recovery) }}>

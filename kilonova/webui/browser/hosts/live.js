@@ -8,16 +8,11 @@ const INTERVAL = 1000;
 
 export const hostPath = (host, name) => `scheduler/hosts/${encodeURIComponent(host)}/${name}`;
 
-/** Poll the member `name` of a document. It is the same object until it changes. absent: the status for null. */
-function useDocument(path, name, absent) {
+/** Poll the member `name` of a document. It is the same object until it changes. */
+function useDocument(path, name) {
   async function load(signal, previous) {
-    try {
-      const found = (await api(path, { signal }))[name];
-      return JSON.stringify(found) === JSON.stringify(previous) ? previous : found;
-    } catch (error) {
-      if (absent && error.status === absent) return null;
-      throw error;
-    }
+    const found = (await api(path, { signal }))[name];
+    return JSON.stringify(found) === JSON.stringify(previous) ? previous : found;
   }
   return usePoll(load, INTERVAL, [path]);
 }
@@ -25,10 +20,10 @@ function useDocument(path, name, absent) {
 /** The pause, the modes and the latest recovery of each host. */
 export const useHighAvailability = () => useDocument("scheduler/ha", "ha");
 
-export const useRebalance = () => useDocument("scheduler/rebalance", "rebalance", 404);
+export const useRebalance = () => useDocument("scheduler/rebalance?optional=true", "rebalance");
 
 /** A host's latest drain, restore or evacuation. */
-export const useBatch = (host) => useDocument(hostPath(host, "batch"), "batch", 404);
+export const useBatch = (host) => useDocument(hostPath(host, "batch?optional=true"), "batch");
 
 /** The plan {servers, hosts} of a "drain" or a "recovery". The API names no loads, so they follow from the flavors. */
 export async function loadHostPlan(host, kind, signal) {

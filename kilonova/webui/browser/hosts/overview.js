@@ -1,6 +1,6 @@
 /** The state of the whole cloud: the bar above the map, and the panel while no host or plan is chosen. */
 import { api, session } from "../api.js";
-import { count, number, timeOfDay } from "../format.js";
+import { compare, count, number, timeOfDay } from "../format.js";
 import { FormDialog } from "../forms.js";
 import { html, useState } from "../ui.js";
 import { PollProblem } from "../widgets.js";
@@ -16,7 +16,7 @@ const MOST_LINKS = 10;
 export function listCurrent(ha) {
   const start = ({ events }) => events[0].time;
   const current = ha?.recoveries.filter((recovery) => recovery.current) ?? [];
-  return current.sort((one, other) => start(other).localeCompare(start(one)) || one.host.localeCompare(other.host));
+  return current.sort((one, other) => start(other).localeCompare(start(one)) || compare(one.host, other.host));
 }
 
 export function Toolbar({ ha, rebalance }) {

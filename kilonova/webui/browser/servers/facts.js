@@ -1,5 +1,5 @@
-/** The facts of a server: project, flavor, image, place, addresses, security groups and volumes. */
-import { attachedVolumes, flavorSize, HOST, proxied } from "../compute.js";
+/** The facts of a server: what it is made of, where it runs, and what its owner has set. */
+import { attachedVolumes, compute, flavorSize, HOST, proxied } from "../compute.js";
 import { usePoll } from "../hooks.js";
 import { useProjectNames } from "../projects.js";
 import { html } from "../ui.js";
@@ -7,6 +7,7 @@ import { Problem } from "../widgets.js";
 
 const NONE = html`<span class="muted">None</span>`;
 const line = (value, note) => html`<div>${value} <small class="muted">${note}</small></div>`;
+const listed = (values) => (values.length ? values.map((value) => html`<div>${value}</div>`) : NONE);
 
 const FACTS = {
   Project: ({ server }) => useProjectNames()(server.tenant_id),
@@ -16,6 +17,10 @@ const FACTS = {
   Addresses,
   "Security groups": SecurityGroups,
   Volumes,
+  "Key pair": ({ server }) => server.key_name ?? NONE,
+  "Server group": ({ server: { server_groups: [id] = [] } }) => (id ? html`<${ServerGroup} id=${id} />` : NONE),
+  Tags: ({ server: { tags = [] } }) => listed(tags),
+  Metadata: ({ server }) => listed(Object.entries(server.metadata).map(([key, value]) => `${key}=${value}`)),
   Id: ({ server }) => html`<code>${server.id}</code>`,
 };
 
@@ -27,6 +32,12 @@ export function Facts({ server }) {
 function ImageName({ id }) {
   const { data, error } = usePoll(() => proxied(`images/${id}`), 0, [id]);
   return error ? id : data?.image.name; // the image may be deleted
+}
+
+function ServerGroup({ id }) {
+  const { data, error } = usePoll(() => compute(`os-server-groups/${id}`), 0, [id]);
+  if (!data) return error && id;
+  return line(html`<a href="#/compute/server-groups">${data.server_group.name}</a>`, data.server_group.policy);
 }
 
 function Place({ server }) {

@@ -20,12 +20,17 @@ const FILTERS = [
   [/^[0-9a-f]{4}:[0-9a-f:]*$/, "ip6"],
   [/./, "name"],
 ];
+const firstSentence = (text) => text.trim().split(/(?<=[.!?])\s|\n/)[0];
 const addressesOf = ({ addresses = {} }) => Object.values(addresses).flat().map(({ addr }) => addr).join(", ");
+const statusOf = (server) => html`
+  <${ServerStatus} server=${server} /> ${server[TASK]}
+  ${server.status === "ERROR" && server.fault && html`
+    <small class="fault muted" title=${server.fault.message}>${firstSentence(server.fault.message)}</small>`}`;
 const columnsOf = (projectName) => [
   { title: "Name", sort: "display_name", class: "name",
     cell: ({ id, name }) => html`<a href="#/servers/${id}">${name ?? id}</a>` },
   showsAll() && { title: "Project", sort: "project_id", cell: (server) => projectName(server.tenant_id) },
-  { title: "Status", sort: "vm_state", cell: (server) => html`<${ServerStatus} server=${server} /> ${server[TASK]}` },
+  { title: "Status", sort: "vm_state", cell: statusOf },
   { title: "Addresses", cell: addressesOf },
   { title: "Flavor", sort: "instance_type_id", cell: (server) => server.flavor?.original_name },
   session.admin && { title: "Host", sort: "host", cell: (server) => server[HOST] },

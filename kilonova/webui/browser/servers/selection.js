@@ -27,12 +27,12 @@ export function SelectionActions({ servers, onDone }) {
     onDone(refusals.map(({ id }) => id));
   }
   const button = (row) => html`
-    <button class=${row.warning && "danger"} disabled=${!servers.length} onClick=${() => setAsking({ row, servers })}>
+    <button class=${row.warning && "danger"} onClick=${() => setAsking({ row, servers })}>
       ${row.label}
     </button>`;
   return html`
-    <div class="row" role="group" aria-label="Selected servers">
-      ${ROWS.filter(({ shown }) => !shown || shown()).map(button)}
+    <div class="row selection" role="group" aria-label="Selected servers">
+      ${servers.length > 0 && ROWS.filter(({ shown }) => !shown || shown()).map(button)}
       <span class="muted">${servers.length ? `${servers.length} selected` : "Select servers to act on them."}</span>
       <span role="status">${result?.text}</span>
     </div>

@@ -1,9 +1,9 @@
 /** One server: its facts, its actions, and tabs for its story and its consoles. A deleted server has only its story. */
-import { api } from "../api.js";
+import { api, session } from "../api.js";
 import { compute, TASK } from "../compute.js";
 import { hostStateOf, ServerStatus } from "../health.js";
 import { usePoll } from "../hooks.js";
-import { html } from "../ui.js";
+import { html, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
 import { Actions, reasonOf } from "./actions.js";
 import { ConsoleLog, Screen, SerialConsole } from "./consoles.js";
@@ -19,16 +19,19 @@ const TABS = [
   { path: "screen", title: "Screen", content: Screen, needs: "console" },
 ];
 
+const SIMULATED = "No virtual machine runs, so the server uses no CPU, memory, disk or network.";
 const HOST_IS_DOWN = { message: "The host is down. This server may not be running, whatever its last status." };
 
 export function Server({ id, tab }) {
   const { data, error, reload } = usePoll(() => load(id), 1000, [id]);
   const { story, server, verdicts } = (error?.status !== 404 && data) || {}; // a reset leaves no trace of a server
+  const [simulated, setSimulated] = useState(session.simulated); // in other clouds, only the guest's counters tell
   return html`
     <div class="stack server">
       <a href="#/servers">← All servers</a>
       <div class="row">
         ${story && html`<h2>${story.name}</h2><${ServerStatus} server=${server ?? story} />`}
+        ${server && simulated && html`<span class="badge muted" title=${SIMULATED}>simulated</span>`}
         ${server?.locked && html`<span class="badge warn">locked</span>`}
         <span class="muted" role="status">${server?.[TASK]}</span>
         ${server && html`<${Actions} server=${server} verdicts=${verdicts} onSent=${reload} />`}
@@ -40,7 +43,7 @@ export function Server({ id, tab }) {
         <${Facts} server=${server} />
         <div class="server-columns">
           <${Tabs} ...${data} current=${TABS.find(({ path }) => path === tab) ?? TABS[0]} />
-          <${Usage} server=${server} />
+          ${!simulated && html`<${Usage} server=${server} onSimulated=${() => setSimulated(true)} />`}
         </div>`}
     </div>`;
 }

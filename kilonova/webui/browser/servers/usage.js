@@ -3,7 +3,7 @@ import { compute } from "../compute.js";
 import { bytes, memory, timeSpan } from "../format.js";
 import { hostStateOf } from "../health.js";
 import { usePoll } from "../hooks.js";
-import { html } from "../ui.js";
+import { html, useEffect } from "../ui.js";
 import { PollProblem } from "../widgets.js";
 
 const INTERVAL = 5000;
@@ -26,18 +26,19 @@ const FIGURES = {
   "Network, sent": ({ nic_details }) => [sum(nic_details, "tx_octets"), bytes],
 };
 
-export function Usage({ server }) {
+/** onSimulated: called if the guest turns out to be simulated, so that its counters mean nothing. */
+export function Usage({ server, onSimulated }) {
   const down = hostStateOf(server) === "down";
   const running = server["OS-EXT-STS:power_state"] === 1;
   return html`
     <section class="panel stack server-usage" aria-label="Usage">
       <h3>Usage</h3>
-      ${running && !down ? html`<${Counters} id=${server.id} />` : html`
+      ${running && !down ? html`<${Counters} id=${server.id} onSimulated=${onSimulated} />` : html`
         <p class="muted">${down ? "The host is down, so there are no figures." : "The guest is not running."}</p>`}
     </section>`;
 }
 
-function Counters({ id }) {
+function Counters({ id, onSimulated }) {
   async function load(signal, previous) {
     if (previous === FORBIDDEN) return previous;
     return compute(`servers/${id}/diagnostics`, { signal }).catch((error) => {
@@ -47,6 +48,9 @@ function Counters({ id }) {
     });
   }
   const { data, error } = usePoll(load, INTERVAL);
+  const simulated = data?.hypervisor === "simulated";
+  useEffect(() => void (simulated && onSimulated()), [simulated]);
+  if (simulated) return null;
   if (data === FORBIDDEN) return html`<p class="muted">${FORBIDDEN}</p>`;
   function figure([title, measure]) {
     const [amount, format] = measure(data);
