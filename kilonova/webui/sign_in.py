@@ -169,8 +169,8 @@ def validate(page: WebUiContext, client: str, token: str) -> Login | None:
 
 
 def revoke(page: WebUiContext, client: str, token: str) -> None:
-    """Revoke a token. An already invalid token is not an error."""
-    _call_identity(page, client, "DELETE", {"X-Auth-Token": token, "X-Subject-Token": token})
+    """Revoke a token, but not those obtained from it by a switch of projects. An invalid token is not an error."""
+    _call_identity(page, client, "DELETE", {"X-Auth-Token": token, "X-Subject-Token": token}, query="?cascade=false")
 
 
 def build_headers(client: str) -> dict[str, str]:
@@ -188,13 +188,13 @@ def _log_in(page: WebUiContext, client: str, auth: Doc) -> Login:
 
 
 def _call_identity(
-    page: WebUiContext, client: str, method: str, headers: dict[str, Any], body: bytes | None = None
+    page: WebUiContext, client: str, method: str, headers: dict[str, Any], body: bytes | None = None, query: str = ""
 ) -> Response:
     if not page.slots.acquire(blocking=False):
         raise TryAgain
     all_headers = build_headers(client) | headers
     try:
-        return Response(*page.transport(client).send(method, page.tokens_url(), all_headers, body))
+        return Response(*page.transport(client).send(method, page.tokens_url() + query, all_headers, body))
     except TransportError as error:
         raise RemoteUnavailable(service="identity", reason="it cannot be reached.") from error
     finally:
