@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from kilonova.all_in_one.cloud_file.network_writer import Writer, get_given
 from kilonova.all_in_one.cloud_file.requests import blame
 from kilonova.conf.cloud_file import Rule, SecurityGroup
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.network import sharing, tables
+from kilonova.embedded.network import security_group_rules, sharing, tables
 from kilonova.embedded.network.security_groups import DEFAULT, GROUP, RULE
 from kilonova.embedded.resource import crud
 
 _TRAFFIC: Final = ("direction", "protocol", "port_range_min", "port_range_max", "remote_ip_prefix")
-_COMPARED: Final = (*_TRAFFIC, "ethertype", "remote_group_id", "remote_address_group_id")
 
 
 def write(writer: Writer) -> None:
@@ -51,16 +51,18 @@ def _replace_rules(writer: Writer, group: SecurityGroup, row: Row) -> None:
     for rule in (*(initial if group.default_rules else ()), *group.rules):
         body = _to_request(writer, rule, row)
         with blame(writer.file, rule):
-            wanted[_build_key(RULE.conventions.accept(RULE, writer.caller, body, "create"))] = rule, body
+            wanted[_build_key(writer, body)] = rule, body
     for old in tables.rules.find(writer.c, {"security_group_id": row["id"]}):
-        rule, _ = wanted.get(key := _build_key(old), (None, None))
+        rule, _ = wanted.get(key := security_group_rules.build_key(old), (None, None))
         if rule is not None and rule.description in (None, old["description"]):
             del wanted[key]
         else:
             tables.rules.remove(writer.c, old)
+    # As for a bulk request, and unlike for its own caller, the service then reads the group's rules only once.
+    bulk = replace(writer.caller, roles=frozenset({*writer.caller.roles}), memo={})
     for rule, body in wanted.values():
         with blame(writer.file, rule):
-            crud.create_internal(writer.c, writer.caller, RULE, body)
+            crud.create_internal(writer.c, bulk, RULE, body)
 
 
 def _to_request(writer: Writer, rule: Rule, group: Row) -> Row:
@@ -72,6 +74,8 @@ def _to_request(writer: Writer, rule: Rule, group: Row) -> Row:
     return body | {"project_id": group["project_id"]}
 
 
-def _build_key(rule: Row) -> tuple[object, ...]:
-    """Return what identifies a rule. A prefix that matches every address is the same as none."""
-    return tuple(None if rule.get(name) in ("0.0.0.0/0", "::/0") else rule.get(name) for name in _COMPARED)
+def _build_key(writer: Writer, body: Row) -> tuple[object, ...]:
+    """Return what identifies the rule that a request would create."""
+    row = RULE.defaults | RULE.conventions.accept(RULE, writer.caller, body, "create")
+    security_group_rules.normalize(row)
+    return security_group_rules.build_key(row)

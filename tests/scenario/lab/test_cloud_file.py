@@ -165,6 +165,16 @@ def test_region_key_pairs_and_security_groups_exist_after_a_start_and_a_reset_an
         assert list_regions(login(transport, "admin", "admin")) == {"BHS5"}
 
 
+def test_rules_that_the_service_rewrites_are_kept_by_a_second_application(tmp_path):
+    rules = "{protocol: TCP, port_range_min: 1, port_range_max: 65535}, {protocol: icmp, remote_ip_prefix: '::/0'}"
+    found = []
+    for _ in range(2):
+        with started(tmp_path, f"security_groups: [{{name: a, rules: [{rules}]}}, {{name: default}}]") as transport:
+            listed = login(transport, "demo", "demo").get("/security-group-rules", service=NETWORK)
+            found.append({rule["id"] for rule in listed["security_group_rules"]})
+    assert (len(found[0]), found[0]) == (8, found[1])
+
+
 listening = cloud_fixture(listen=True)
 
 
