@@ -9,6 +9,7 @@ from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, RestClient, quote_segment, to_exception
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.errors import Forbidden
 
 LOG = logging.getLogger(__name__)
 
@@ -112,10 +113,19 @@ class HttpIdentity:
         if kind is None:
             return limits
         if any(row["service_id"] not in self._service_types for row in limits):
-            catalog = self._rest.get(self._path("/auth/catalog"))["catalog"]  # unlike /services, readable by all
+            catalog = self.fetch_catalog()
             unlisted = {row["service_id"]: "" for row in limits}
             self._service_types |= unlisted | {service["id"]: service["type"] for service in catalog}
         return [row for row in limits if self._service_types[row["service_id"]] == kind]
+
+    def fetch_catalog(self) -> list[Doc]:
+        """Return the service catalog of the caller's token. Unlike `/services`, every user may read it."""
+        try:
+            return list(self._rest.get(self._path("/auth/catalog"))["catalog"])
+        except Forbidden:  # Keystone serves that path only to tokens for a project
+            if (token := self.validate(self._rest.get_token())) is None or "catalog" not in token:
+                raise
+            return list(token["catalog"])
 
     def get_tokens_url(self) -> str:
         """Return the URL at which users get tokens."""

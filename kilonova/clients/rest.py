@@ -204,6 +204,10 @@ class RestClient:
         own = self._tokens.caller if isinstance(self._tokens, WithServiceToken) else self._tokens
         return type(self)(self.service, self._endpoint, self._transport, own, microversion=self._microversion)
 
+    def get_token(self) -> str:
+        """Return the caller's token."""
+        return self._tokens.headers()["X-Auth-Token"]
+
     def url(self, path: str) -> str:
         """Return the full URL for a path, which must begin with a slash."""
         endpoint = self._endpoint if isinstance(self._endpoint, str) else self._endpoint()

@@ -12,6 +12,7 @@ import msgspec
 from kilonova.cells import server_mappings
 from kilonova.cells.cell_databases import Cells
 from kilonova.clients import pagination
+from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.rest import RestClient
 from kilonova.compute.unified_limits import KEYSTONE_NAMES
 from kilonova.core.errors import KilonovaError, NotFound
@@ -71,7 +72,7 @@ class KeystoneLimits:
         self.rest.call("POST", self._build_path(plural), json={plural: rows})
 
     def _find_service(self) -> str:
-        for service in self.rest.get(self._build_path("auth/catalog"))["catalog"]:
+        for service in HttpIdentity(self.rest).fetch_catalog():
             if service["type"] == "compute":
                 return str(service["id"])
         raise ComputeServiceMissing

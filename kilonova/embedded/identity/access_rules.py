@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Any
 
 from kilonova.core import ids
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.embedded.database_access import Row
-from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, build_search, declare
+from kilonova.embedded.identity.api_conventions import declare
+from kilonova.embedded.identity.listing import build_query, list_resources
 from kilonova.embedded.identity.model import Op, Request, Token
-from kilonova.embedded.identity.policy import get_user_target
+from kilonova.embedded.identity.policy import get_user_target, refuse_trust_token
 from kilonova.embedded.identity.tables import ACCESS_RULES, CREDENTIALS
-from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import crud, handlers
-from kilonova.embedded.resource.definition import Attribute, Caller, Resource, Search, get_caller
+from kilonova.embedded.resource.definition import Attribute, get_caller
 from kilonova.http.fields import Arr, Enum, Field, Obj, Str
 from kilonova.sql.connection import Connection
 
@@ -34,7 +33,6 @@ REQUESTED_RULES = Arr(
         Field("path", Str(1, 225, pattern="^/")),
     ),
     max=100,
-    null=True,
 )
 """The `access_rules` of a new application credential."""
 
@@ -107,12 +105,13 @@ def store_rules(c: Connection, user_id: str, requested: Sequence[Row]) -> list[s
     return list(dict.fromkeys(keys))
 
 
-def _search(req: Request, caller: Caller, resource: Resource) -> Search:
-    search = build_search(req, caller, resource)
-    return replace(search, conditions=search.conditions & match_columns({"user_id": req.path["user_id"]}))
+def _list(req: Request) -> Row:
+    refuse_trust_token(req)
+    return list_resources(req, RULE, {"user_id": req.path["user_id"]})
 
 
 def _find(c: Connection, req: Request) -> Row:
+    refuse_trust_token(req)
     row = ACCESS_RULES.get(c, req.path["id"])
     if row is None or row["user_id"] != req.path["user_id"]:
         raise RULE.missing(id=req.path["id"])
@@ -138,14 +137,11 @@ RULE = declare(
     "access_rule",
     ACCESS_RULES,
     tuple(Attribute(name) for name in _PARTS),
-    replace(CONVENTIONS, search=_search),
     links=lambda row, req: {"self": f"{req.base_url}/v3/users/{row['user_id']}/access_rules/{row['id']}"},
 )
 _PATH = "/v3/users/{user_id}/access_rules"
 OPS = (
-    Op(
-        "GET", _PATH, handlers.build_list_handler(RULE), policy="read_or_owner", target=get_user_target, query=ANY_QUERY
-    ),
-    Op("GET", f"{_PATH}/{{id}}", _show, policy="read_or_owner", target=get_user_target),
-    Op("DELETE", f"{_PATH}/{{id}}", _delete, policy="admin_or_owner", target=get_user_target, ok=204),
+    Op("GET", _PATH, _list, policy="system_read_or_owner", target=get_user_target, query=build_query(*_PARTS)),
+    Op("GET", f"{_PATH}/{{id}}", _show, policy="system_read_or_owner", target=get_user_target),
+    Op("DELETE", f"{_PATH}/{{id}}", _delete, policy="system_admin_or_owner", target=get_user_target, ok=204),
 )

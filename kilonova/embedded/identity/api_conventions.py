@@ -1,45 +1,32 @@
-"""Keystone's API conventions, shared by all identity resources: request bodies, list filters and routes."""
+"""Keystone's API conventions, shared by all identity resources: request bodies, attributes and routes."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import lru_cache, partial
+from functools import cache, partial
 from typing import Any
 
 import sqlalchemy as sa
 
 from kilonova.core import clock, ids
-from kilonova.core.errors import Invalid, NotFound
+from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.escaping import to_url_segment
-from kilonova.embedded.database_access import Row, Rows
+from kilonova.embedded.database_access import MarkerNotFound, Row, Rows
+from kilonova.embedded.identity.listing import build_search, list_resources, render_page
 from kilonova.embedded.identity.model import Op, Request
-from kilonova.embedded.list_queries import EVERYTHING, Conditions, condition, match_columns
-from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.definition import (
-    REQUIRED,
-    Attribute,
-    Caller,
-    Conventions,
-    Page,
-    Resource,
-    Search,
-    When,
-)
-from kilonova.http.fields import Bool, Query, Str
-from kilonova.http.views import Getter
-from kilonova.sql.json_search import array_contains
+from kilonova.embedded.identity.policy import authorize_in_domain
+from kilonova.embedded.resource import crud, handlers
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Conventions, Resource, When, get_caller
+from kilonova.http.fields import Bool, Converted, Query, Str
+from kilonova.http.views import ABSENT, Getter
+from kilonova.sql.connection import Connection
 
 ANY_QUERY = Query(open=True)
 ID = Str(1, 64, pattern="^[a-zA-Z0-9-]+$")
-MAX_TAGS = 80
-"""Maximum number of tags on a project."""
-NOTHING = condition("test", sa.false())
-"""A condition that no row matches."""
-# filter: (how the tests for its tags combine, whether the result is negated)
-_TAG_FILTERS: dict[str, tuple[Callable[..., sa.ColumnElement[bool]], bool]] = {
-    "tags": (sa.and_, False), "tags-any": (sa.or_, False), "not-tags": (sa.and_, True), "not-tags-any": (sa.or_, True),
-}  # fmt: skip
+NAME = Str(1, 255, pattern=r"\S")
+SHORT_TEXT = Str(max=255, null=True)
 
 
 class ResourceNotFound(NotFound):
@@ -48,6 +35,10 @@ class ResourceNotFound(NotFound):
 
 class AttributeFixed(Invalid):
     code, message = "attribute_fixed", "The {name} of a resource cannot be changed."
+
+
+class NameDiffersInCase(Conflict):
+    code, message = "name_differs_in_case", "The name {name} differs only in case from the existing name {other}."
 
 
 class BadExpiry(Invalid):
@@ -72,13 +63,25 @@ def check_unchanged(row: Row, changes: Row, *names: str) -> None:
     Clients may repeat the current value. Raises AttributeFixed for another one.
     """
     for name in names:
-        if changes.pop(name, None) not in (None, row[name]):
+        if changes.pop(name, row[name]) != row[name]:
             raise AttributeFixed(name=name)
 
 
-def is_flag_set(req: Request, name: str) -> bool:
-    """Return whether a boolean query parameter is present and neither `0` nor `false`."""
-    return name in req.query and req.query[name][-1].lower() not in ("0", "false")
+def check_name_free(c: Connection, rows: Rows, row: Row, values: Row) -> None:
+    """Raise NameDiffersInCase if a name is taken in another case, which Keystone's database treats as the same name.
+
+    values: what a request sets on the row. The table's unique constraint refuses the very same name.
+    """
+    if "name" in values and (values is row or values["name"] != row["name"]):
+        where = {"domain_id": row["domain_id"]} if "domain_id" in rows.table.c else {}
+        for other in rows.find(c, where, _build_name_test(rows.table), name=values["name"]):
+            if other["id"] != row["id"] and other["name"] != values["name"]:
+                raise NameDiffersInCase(name=values["name"], other=other["name"])
+
+
+@cache
+def _build_name_test(table: sa.Table) -> sa.ColumnElement[bool]:
+    return sa.func.lower(table.c.name) == sa.func.lower(sa.bindparam("name", type_=sa.String))
 
 
 def not_found_factory(name: str) -> Callable[..., NotFound]:
@@ -93,61 +96,28 @@ def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row
     """
     named = {name: resource.named[name] for name in body if name in resource.named}
     values = {a.stored: body[name] for name, a in named.items() if a.is_settable(when) and a.stored in resource.columns}
+    if when == "update" and body.get("id"):  # it is the resource's own, but counts as a change of an immutable one
+        values["id"] = body["id"]
     if "extra" in resource.columns:
-        values["extra"] = {name: value for name, value in body.items() if name not in named}
-        if values.get("description", "") is None:
-            values["description"] = ""
+        rename = str.maketrans(":-", "__") if when == "create" else {}
+        values["extra"] = {name.translate(rename): value for name, value in body.items() if name not in named}
+        if body.get("description", "") is None:
+            values["extra"]["description"] = None  # so that OPTIONAL_DESCRIPTION shows it
     return values
-
-
-def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Build the search for a list request: every attribute is a filter, and unknown parameters are ignored."""
-    filters = {name: values for name, values in req.query.items() if name in resource.named and name != "tags"}
-    conditions = match_columns(resource.rows.parse_filters(filters))
-    for name, parse in resource.filters.items():
-        conditions &= parse(req.query[name]) if name in req.query else EVERYTHING
-    for name in _TAG_FILTERS:
-        if tags := {tag for text in req.query.get(name, ()) for tag in text.split(",")}:
-            conditions &= _build_tag_condition(resource, name, tags)
-    return Search(conditions)
-
-
-def _build_tag_condition(resource: Resource, name: str, tags: set[str]) -> Conditions:
-    if len(tags) > (MAX_TAGS if "tags" in resource.columns else 0):
-        return NOTHING
-    values = {f"{name.replace('-', '_')}_{index}": tag for index, tag in enumerate(tags)}
-    return condition("test", _build_tag_test(resource.rows.table.c.tags, name, tuple(values)), **values)
-
-
-@lru_cache
-def _build_tag_test(column: sa.Column[Any], name: str, parameters: tuple[str, ...]) -> sa.ColumnElement[bool]:
-    combine, negated = _TAG_FILTERS[name]
-    test = combine(*(array_contains(column, sa.bindparam(parameter, type_=sa.String)) for parameter in parameters))
-    return sa.or_(column.is_(None), sa.not_(test)) if negated else test
-
-
-def render_page(req: Request, resource: Resource, documents: list[Row], page: Page) -> Row:
-    """Return the response body for a list of resources."""
-    return render_list(req, resource.plural, documents)
-
-
-def render_list(req: Request, plural: str, objects: list[Any]) -> Row:
-    """Return a Keystone list response body: the objects under the key `plural`, and the `links`."""
-    here, query = req.url, req.environ.get("QUERY_STRING")
-    return {plural: objects, "links": {"next": None, "self": f"{here}?{query}" if query else here, "previous": None}}
 
 
 CONVENTIONS = Conventions(parse_body, build_search, render_page, new_id=ids.new_hex)
 ENABLED = Attribute("enabled", Bool(strict=True), True)
+DESCRIPTION = Attribute("description", Str(null=True), "")
+OPTIONAL_DESCRIPTION = Attribute(
+    "description", Str(null=True), get=lambda row, req: ABSENT if row["description"] is None else row["description"]
+)
+"""A description that responses have only if a request has set it."""
 
 
-def common_attributes(max_length: int) -> tuple[Attribute, ...]:
-    """Return the attributes common to all named resources; `max_length` limits the name."""
-    return (
-        Attribute("name", Str(1, max_length), REQUIRED),
-        Attribute("description", Str(null=True), ""),
-        Attribute("password", column="", at={}),
-    )
+def declare_name(max_length: int) -> Attribute:
+    """Return the attribute `name` of a domain, project, user or group, which loses the white space around it."""
+    return Attribute("name", Converted(replace(NAME, max=max_length), str.strip), REQUIRED)
 
 
 def declare(
@@ -182,49 +152,92 @@ def declare(
     )
 
 
+@dataclass(frozen=True)
+class Access:
+    """Who may read and change the resources of one type.
+
+    read, write: the policy rules; None allows every token.
+    in_domain: readers and managers of a domain may also read and change its resources. Lists for a domain's token
+        have only these.
+    is_own: tells whether the caller may see the requested resource without the rule `read`.
+    """
+
+    read: str | None = "global_read"
+    write: str = "global_admin"
+    in_domain: bool = False
+    is_own: Callable[[Request], bool] | None = None
+
+
 def build_crud_ops(
     resource: Resource,
-    own: Callable[[Request], bool] = lambda req: False,
+    query: Query,
+    access: Access = Access(),
     given: handlers.ExtraValues = handlers.get_no_values,
-) -> tuple[Op, ...]:
-    """Return the list, show, create, update and delete operations of an admin-managed identity resource.
+) -> dict[str, Op]:
+    """Return the operations `list`, `show`, `create`, `update` and `delete` of an identity resource.
 
-    own: a function that tells whether the requested resource is the caller's own, and so visible without global read
-        access.
-    given: a function that computes extra column values from the request.
+    query: the filters of the list. given: a function that computes extra column values from the request.
     """
-    show = handlers.build_show_handler(resource)
 
-    def show_if_allowed(req: Request) -> Any:
-        if not own(req):
-            req.authorize("read")
-        return show(req)
+    def list_all(req: Request) -> Row:
+        is_limited = access.in_domain and req.ctx.domain_id
+        return list_resources(req, resource, {"domain_id": req.ctx.domain_id} if is_limited else {})
 
-    path, admin = f"/v3/{resource.plural}", "admin_required"
-    item_path, create_body, update_body = (
-        path + "/{id}",
-        resource.body("create", open=True),
-        resource.body("update", open=True),
-    )
-    return (
-        Op("GET", path, handlers.build_list_handler(resource), policy="read", query=ANY_QUERY),
-        Op("GET", item_path, show_if_allowed),
-        Op(
-            "POST",
-            path,
-            handlers.build_create_handler(resource, given),
-            policy=admin,
-            body=create_body,
-            ok=201,
-            errors=(409,),
-        ),
-        Op(
-            "PATCH",
-            item_path,
-            handlers.build_update_handler(resource, given),
-            policy=admin,
-            body=update_body,
-            errors=(409,),
-        ),
-        Op("DELETE", item_path, handlers.build_delete_handler(resource), policy=admin, ok=204),
-    )
+    def show(req: Request) -> Row:
+        return {
+            resource.name: handlers.render_many(req, resource, [crud.show(get_caller(req), resource, req.path["id"])])[
+                0
+            ]
+        }
+
+    def update(req: Request) -> Any:
+        if req.body[resource.name].get("id") not in (None, req.path["id"]):
+            raise AttributeFixed(name="id")
+        return handlers.build_update_handler(resource, given)(req)
+
+    path, item = f"/v3/{resource.plural}", f"/v3/{resource.plural}/{{id}}"
+    create, delete = handlers.build_create_handler(resource, given), handlers.build_delete_handler(resource)
+    new, changes = resource.body("create", open=True), resource.body("update", open=True, min=1)
+    ops = {
+        "list": Op("GET", path, list_all, policy=access.read, query=query, faults={MarkerNotFound: 404}),
+        "show": Op("GET", item, show, policy=access.read),
+        "create": Op("POST", path, create, policy=access.write, body=new, ok=201, errors=(409,)),
+        "update": Op("PATCH", item, update, policy=access.write, body=changes, errors=(409,)),
+        "delete": Op("DELETE", item, delete, policy=access.write, ok=204),
+    }
+    return {name: _widen_access(op, resource, access) for name, op in ops.items()}
+
+
+def add_extra(op: Op, resource: Resource) -> Op:
+    """Return an update operation whose response repeats the extra attributes in `extra`, for users and projects."""
+    known = {attribute.name for attribute in resource.attributes if attribute is not OPTIONAL_DESCRIPTION}
+
+    def handler(req: Request) -> Row:
+        document = op.handler(req)[resource.name]
+        return {resource.name: document | {"extra": {name: document[name] for name in document.keys() - known}}}
+
+    return replace(op, handler=handler)
+
+
+def _widen_access(op: Op, resource: Resource, access: Access) -> Op:
+    """Return the operation with a policy check that also admits the callers that `access` adds to its rule."""
+    is_own = access.is_own if op.method == "GET" and op.query is None else None
+    if op.policy is None or not (access.in_domain or is_own):
+        return op
+    rule, role = op.policy, "reader" if op.method == "GET" else "manager"
+
+    def handler(req: Request) -> Any:
+        if not (is_own and is_own(req)):
+            authorize_in_domain(req, rule, role, _find_domain_id(req, resource) if access.in_domain else None)
+        return op.handler(req)
+
+    return replace(op, handler=handler, policy=None, also=(rule,))
+
+
+def _find_domain_id(req: Request, resource: Resource) -> str | None:
+    """Return the domain that a request with a domain's token acts on. A create request must name it."""
+    if req.ctx.domain_id and "id" in req.path:
+        with req.api.database.read() as c:
+            return (resource.rows.get(c, req.path["id"]) or {}).get("domain_id")
+    domain_id: str | None = req.body[resource.name].get("domain_id") if req.op.body else req.ctx.domain_id
+    return domain_id

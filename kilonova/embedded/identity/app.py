@@ -6,11 +6,12 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from kilonova.core.context import Context
-from kilonova.core.errors import NotFound
+from kilonova.core.errors import Invalid, NotFound
 from kilonova.embedded.database_access import open_tables
 from kilonova.embedded.error_formats import IDENTITY
 from kilonova.embedded.identity import (
     access_rules,
+    assignment_list,
     assignments,
     auth,
     catalogue,
@@ -24,7 +25,7 @@ from kilonova.embedded.identity import (
     trusts,
     users,
 )
-from kilonova.embedded.identity.api_conventions import render_list
+from kilonova.embedded.identity.listing import render_list
 from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Op, Request, Token
 from kilonova.embedded.identity.policy import ENVIRON_TOKEN, Policy, get_user_target
@@ -32,6 +33,7 @@ from kilonova.embedded.identity.tables import metadata
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.http.app import App, HttpService
 from kilonova.http.operation import Response
+from kilonova.http.request_checks import BODY_FIRST, MediaTypeUnsupported, check_media_type
 from kilonova.sql.engine import Database
 
 _VERSION, _UPDATED = "v3.14", "2020-04-07T00:00:00Z"
@@ -73,6 +75,10 @@ class NotServed(NotFound):
     code, message = "not_served", "{path} is not served by the embedded identity service: {why}."
 
 
+class NotJson(Invalid):
+    code, message = "not_json", "The content type {given!r} is not supported; send application/json."
+
+
 OPS: tuple[Op, ...] = (
     Op("GET", "", _list_versions, ok=300, auth=False),
     Op("GET", "/", _list_versions, ok=300, auth=False),
@@ -85,6 +91,7 @@ OPS: tuple[Op, ...] = (
     *groups.OPS,
     *roles.OPS,
     *assignments.OPS,
+    *assignment_list.OPS,
     *catalogue.OPS,
     *credentials.OPS,
     *access_rules.OPS,
@@ -110,12 +117,26 @@ def make_app(identity: Identity, auth_uri: str = "") -> Wsgi:
 
     auth_uri: the authentication URL that 401 responses advertise.
     """
-    service = HttpService("identity", (*OPS, *REFUSED), identity, IDENTITY, policy=Policy(), auth_uri=auth_uri)
+    checks = tuple(_check_media_type if check is check_media_type else check for check in BODY_FIRST)
+    service = HttpService(
+        "identity", (*OPS, *REFUSED), identity, IDENTITY, policy=Policy(), auth_uri=auth_uri, checks=checks
+    )
     return _AuthMiddleware(identity, App(service))
 
 
+def _check_media_type(req: Request) -> None:
+    """Raise NotJson where other services answer 415."""
+    try:
+        check_media_type(req)
+    except MediaTypeUnsupported as error:
+        raise NotJson(given=req.header("Content-Type")) from error
+
+
 class _AuthMiddleware:
-    """WSGI middleware that adds the caller's token and request context to the environment."""
+    """WSGI middleware that adds the caller's token and request context to the environment.
+
+    As Keystone does, it also ignores a slash at the end of the path, and answers HEAD wherever GET is served.
+    """
 
     def __init__(self, identity: Identity, app: App) -> None:
         self._identity = identity
@@ -131,7 +152,18 @@ class _AuthMiddleware:
         if token is not None and (validates or access_rules.is_request_allowed(token, "identity", environ)):
             environ[ENVIRON_TOKEN] = token
             environ["kilonova.context"] = _build_context(token)
-        return self._app(environ, start_response)
+        path = environ.get("PATH_INFO", "")
+        if path.endswith("/") and path not in ("/", "/v3/"):
+            path = environ["PATH_INFO"] = path.rstrip("/")
+        found = self._app.router.find(path.split("/")[1:]) if environ["REQUEST_METHOD"] == "HEAD" else None
+        if found is None or "HEAD" in found[0].methods:
+            return self._app(environ, start_response)
+        environ["REQUEST_METHOD"] = "GET"
+        try:
+            self._app(environ, start_response)
+        finally:
+            environ["REQUEST_METHOD"] = "HEAD"
+        return ()
 
 
 def _build_context(token: Token) -> Context:

@@ -2,36 +2,49 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import Any
 
 from kilonova.core.errors import Forbidden
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants, tokens
-from kilonova.embedded.identity.api_conventions import ANY_QUERY, render_list
+from kilonova.embedded.identity.api_conventions import ANY_QUERY
 from kilonova.embedded.identity.catalogue import build_catalogue
 from kilonova.embedded.identity.domains import DOMAIN
+from kilonova.embedded.identity.listing import list_resources
 from kilonova.embedded.identity.login import login
 from kilonova.embedded.identity.model import Op, Request, Token
 from kilonova.embedded.identity.policy import get_caller_token
-from kilonova.embedded.identity.projects import list_accessible_domains, list_user_projects
-from kilonova.embedded.resource import handlers
+from kilonova.embedded.identity.projects import list_user_projects
+from kilonova.embedded.identity.roles import summarize_role
 from kilonova.http.client_address import get_client_address
-from kilonova.http.fields import Any_, Arr, Field, Obj, Str, wrap
+from kilonova.http.fields import AnyOf, Arr, Enum, Field, Obj, Str, wrap
 from kilonova.http.operation import Response
 
-_LOGIN = wrap(
-    "auth",
-    Obj(
-        Field("identity", Obj(Field("methods", Arr(Str(), min=1), required=True), open=True), required=True),
-        Field("scope", Any_),
-        open=True,
-    ),
+_NAMES = (Field("id", Str()), Field("name", Str()))
+_DOMAIN = Obj(*_NAMES, open=True, min=1)
+_IN_DOMAIN = Obj(*_NAMES, Field("domain", _DOMAIN), open=True)
+_IDENTITY = Obj(
+    Field("methods", Arr(Str()), required=True),
+    Field("password", Obj(Field("user", _IN_DOMAIN.plus(Field("password", Str()))), open=True)),
+    Field("token", wrap("id", Str(), open=True)),
+    Field("application_credential", Obj(*_NAMES, Field("secret", Str()), Field("user", _IN_DOMAIN), open=True)),
+    open=True,
 )
+_SCOPE = Obj(
+    Field("project", _IN_DOMAIN),
+    Field("domain", _DOMAIN),
+    Field("system", Obj(Field("all", Enum(True)), open=True)),
+    Field("OS-TRUST:trust", Obj(Field("id", Str()), open=True)),
+    open=True,
+)
+_AUTH = Obj(Field("identity", _IDENTITY, required=True), Field("scope", AnyOf(_SCOPE, Enum("unscoped"))), open=True)
+_LOGIN = wrap("auth", _AUTH, open=True)
 
 
 class NoCatalogue(Forbidden):
-    code, message = "no_catalogue", "An unscoped token has no catalogue."
+    code, message = "no_catalogue", "Only a token for a project can ask for the catalogue."
 
 
 def _format_timestamp(moment: datetime) -> str:
@@ -55,7 +68,7 @@ def render_token(req: Request, token: Token) -> dict[str, Any]:
     document: dict[str, Any] = {
         "methods": list(token.methods),
         "user": {**_to_reference(token.user), "domain": _to_reference(token.user_domain), "password_expires_at": None},
-        "audit_ids": [token.audit_id],
+        "audit_ids": [token.audit_id, *filter(None, [token.audit_chain_id])],
         "issued_at": _format_timestamp(token.issued_at),
         "expires_at": _format_timestamp(token.expires_at),
     }
@@ -68,7 +81,7 @@ def render_token(req: Request, token: Token) -> dict[str, Any]:
         document["system"] = {"all": True}
     else:
         return document
-    document["roles"] = [_to_reference(role) for role in token.roles]
+    document["roles"] = list(map(summarize_role if token.trust else _to_reference, token.roles))
     if token.credential is not None:
         document["application_credential"] = {
             **_to_reference(token.credential),
@@ -91,12 +104,11 @@ def _issue(req: Request) -> Response:
 def _get_subject_token(req: Request, rule: str, *, expired: bool = False) -> tuple[str, Token]:
     """Return the X-Subject-Token header and its token, after checking that the caller may access it.
 
-    Users may access their own tokens; other users' tokens require `rule`. Raises NotAuthorized if the rule fails, even
-    for an unknown token, and TokenNotFound only if the rule passes.
+    Users may access their own tokens; other users' tokens require `rule`. Raises TokenNotFound or NotAuthorized.
     """
     secret = req.header("X-Subject-Token") or ""
     token = tokens.find(req.api, secret, allow_expired=expired)
-    if token is None or token.user["id"] != req.ctx.user_id:
+    if not secret or (token is not None and token.user["id"] != req.ctx.user_id):
         req.authorize(rule)
     if token is None:
         raise tokens.TokenNotFound
@@ -104,12 +116,16 @@ def _get_subject_token(req: Request, rule: str, *, expired: bool = False) -> tup
 
 
 def _allows_expired(req: Request) -> bool:
-    return "allow_expired" in req.query and req.query["allow_expired"][-1].lower() in ("1", "true")
+    return req.query.get("allow_expired", [""])[0].lower() in ("1", "t", "true", "on", "y", "yes")
+
+
+def _enforces_access_rules(req: Request) -> bool:
+    return bool(re.fullmatch(r"[1-9][0-9]*(\.[0-9]*)?", req.header("OpenStack-Identity-Access-Rules") or ""))
 
 
 def _validate(req: Request) -> Response:
     secret, token = _get_subject_token(req, "service_or_read", expired=_allows_expired(req))
-    if token.access_rules is not None and not req.header("OpenStack-Identity-Access-Rules"):
+    if token.access_rules is not None and not _enforces_access_rules(req):
         raise tokens.TokenNotFound  # the caller would not enforce the rules
     return Response(
         {"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token"))
@@ -123,15 +139,16 @@ def _check(req: Request) -> Response:
 
 def _revoke(req: Request) -> None:
     secret, _ = _get_subject_token(req, "admin_required")
-    tokens.revoke(req.api, secret)
+    cascade = req.query.get("cascade", [""])[0].lower() not in ("0", "f", "false", "off", "n", "no")
+    tokens.revoke(req.api, secret, cascade=cascade)
 
 
 def _show_catalogue(req: Request) -> dict[str, Any]:
     token = get_caller_token(req)
-    if not token.roles:
+    if token.project is None:
         raise NoCatalogue
     with req.api.database.read() as connection:
-        return render_list(req, "catalog", build_catalogue(connection, token))
+        return {"catalog": build_catalogue(connection, token), "links": {"self": req.url}}
 
 
 def _list_projects(req: Request) -> dict[str, Any]:
@@ -139,13 +156,15 @@ def _list_projects(req: Request) -> dict[str, Any]:
 
 
 def _list_domains(req: Request) -> dict[str, Any]:
-    return render_list(req, "domains", handlers.render_many(req, DOMAIN, list_accessible_domains(req)))
+    with req.api.database.read() as connection:
+        keys = grants.list_target_ids(connection, str(req.ctx.user_id), "domain")
+    return list_resources(req, DOMAIN, {"id": keys}, by_name=True)
 
 
 def _list_system_scopes(req: Request) -> dict[str, Any]:
     with req.api.database.read() as connection:
         targets = grants.list_target_ids(connection, str(req.ctx.user_id), "system")
-    return render_list(req, "system", [{"all": True}] if targets else [])
+    return {"system": [{"all": True}] if targets else [], "links": {"self": req.url}}
 
 
 _TOKENS = "/v3/auth/tokens"
@@ -153,9 +172,9 @@ OPS = (
     Op("POST", _TOKENS, _issue, body=_LOGIN, query=ANY_QUERY, ok=201, errors=(429,), auth=False),
     Op("GET", _TOKENS, _validate, query=ANY_QUERY),
     Op("HEAD", _TOKENS, _check, query=ANY_QUERY, ok=200),
-    Op("DELETE", _TOKENS, _revoke, ok=204),
+    Op("DELETE", _TOKENS, _revoke, query=ANY_QUERY, ok=204),
     Op("GET", "/v3/auth/catalog", _show_catalogue),
-    Op("GET", "/v3/auth/projects", _list_projects, query=ANY_QUERY),
+    Op("GET", "/v3/auth/projects", _list_projects),
     Op("GET", "/v3/auth/domains", _list_domains),
     Op("GET", "/v3/auth/system", _list_system_scopes),
 )

@@ -15,6 +15,7 @@ from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.catalogue import INTERFACES
 from kilonova.embedded.identity.model import Identity, Revocation
 from kilonova.embedded.identity.tables import (
+    DEFAULT_DOMAIN,
     DEFAULT_ENDPOINTS,
     DOMAINS,
     ENDPOINTS,
@@ -30,7 +31,7 @@ from kilonova.embedded.identity.tables import (
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.sql.connection import Connection
 
-DOMAIN = "default"
+DOMAIN = DEFAULT_DOMAIN
 ROLE_NAMES = ("admin", "manager", "member", "reader", "service")
 PROJECT_NAMES = ("admin", "demo", "alt_demo", "service")
 SERVICE_USERS = ("nova", "placement", "glance", "neutron", "cinder")
@@ -104,7 +105,8 @@ def bootstrap(
     with identity.database.write() as connection:
         _get_or_create(connection, DOMAINS, {"id": DOMAIN}, {"name": "Default", "description": "The default domain"})
         for name in ROLE_NAMES:
-            _get_or_create(connection, ROLES, {"name": name, "domain_id": NO_DOMAIN}, {"id": ids.new_hex()})
+            role = {"id": ids.new_hex(), "options": {"immutable": True}}
+            _get_or_create(connection, ROLES, {"name": name, "domain_id": NO_DOMAIN}, role)
         for name in PROJECT_NAMES:
             where = {"name": name, "domain_id": DOMAIN}
             _get_or_create(connection, PROJECTS, where, {"id": ids.new_hex(), "parent_id": DOMAIN, "description": ""})

@@ -8,21 +8,29 @@ from typing import Any
 
 from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Row, paginate
-from kilonova.embedded.identity.api_conventions import ENABLED, build_crud_ops, check_unchanged, declare
+from kilonova.embedded.identity.api_conventions import (
+    ENABLED,
+    OPTIONAL_DESCRIPTION,
+    SHORT_TEXT,
+    Access,
+    AttributeFixed,
+    build_crud_ops,
+    declare,
+)
 from kilonova.embedded.identity.limits import UnknownReference, remove_limits
-from kilonova.embedded.identity.model import Request, Token
+from kilonova.embedded.identity.listing import build_query
+from kilonova.embedded.identity.model import Op, Request, Token
 from kilonova.embedded.identity.tables import ENDPOINTS, REGIONS, SERVICES
-from kilonova.embedded.resource import crud
-from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller
-from kilonova.http.fields import Converted, Enum, Str
+from kilonova.embedded.resource import crud, handlers
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, When, get_caller
+from kilonova.http.fields import Converted, Enum, Field, Param, Query, Str, wrap
 from kilonova.sql.connection import Connection
 
 INTERFACES = ("public", "internal", "admin")
-_PLACEHOLDER = re.compile(r"[$%]\(([^)]*)\)s")
+_PLACEHOLDER = re.compile(r"[$%]\(([^)]*)\)s|%%")
 _PLACEHOLDERS = {"project_id": "project", "tenant_id": "project", "user_id": "user"}
 """The placeholders in endpoint URLs, and the part of the token whose id replaces each."""
 _REGION_ID = Str(1, 255, pattern="^[^/]*$", null=True)
-_DESCRIPTION = Attribute("description", Str(null=True), "")
 
 
 class BadPlaceholder(Invalid):
@@ -52,8 +60,8 @@ def build_catalogue(connection: Connection, token: Token) -> list[dict[str, Any]
     known = {"user": user_id} | ({"project": token.project["id"]} if token.project else {})
     values = {name: known[part] for name, part in _PLACEHOLDERS.items() if part in known}
     for row in paginate(ENDPOINTS.find(connection, {"enabled": True}), sort=(("id", "asc"),))[0]:
-        if values.keys() >= set(_PLACEHOLDER.findall(row["url"])):
-            url = _PLACEHOLDER.sub(lambda match: values[match[1]], row["url"])
+        if values.keys() >= set(_PLACEHOLDER.findall(row["url"])) - {""}:
+            url = _PLACEHOLDER.sub(lambda match: values.get(match[1], "%"), row["url"])
             endpoint = {name: row[name] for name in ("id", "interface", "region_id")}
             endpoints.setdefault(row["service_id"], []).append(endpoint | {"region": row["region_id"], "url": url})
     services = paginate(SERVICES.find(connection, {"enabled": True}), sort=(("type", "asc"), ("id", "asc")))[0]
@@ -76,9 +84,9 @@ SERVICE = declare(
     "service",
     SERVICES,
     (
-        Attribute("name", Converted(Str(0, 255, null=True), str, ""), ""),
+        Attribute("name", Str(1, 255), ""),
         Attribute("type", Str(1, 255), REQUIRED),
-        _DESCRIPTION,
+        OPTIONAL_DESCRIPTION,
         ENABLED,
     ),
     delete=_delete_service,
@@ -108,8 +116,16 @@ def _create_region(c: Connection, caller: Caller, row: Row) -> None:
     REGION.insert(c, row)
 
 
+def _put_region(req: Request) -> Row:
+    """Create the region with the id in the URL path."""
+    body = req.body["region"]
+    if body.get("id", req.path["id"]) != req.path["id"]:
+        raise AttributeFixed(name="id")
+    (row,) = crud.create(get_caller(req), REGION, [body], {"requested_id": REGION.read("id", req.path["id"])})
+    return handlers.render_one(req, REGION, row)
+
+
 def _update_region(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    check_unchanged(row, changes, "id")
     _check_parent(c, caller, row["id"], changes.get("parent_region_id"))
 
 
@@ -128,9 +144,9 @@ REGION = declare(
     "region",
     REGIONS,
     (
-        Attribute("id", _REGION_ID),
-        _DESCRIPTION,
-        Attribute("parent_region_id", Converted(Str(0, 255, null=True), lambda key: key or None)),
+        Attribute("id", replace(_REGION_ID, min=0), set="create"),
+        Attribute("description", Converted(SHORT_TEXT, str, ""), ""),
+        Attribute("parent_region_id", Str(1, 255, null=True)),
     ),
     create=_create_region,
     update=_update_region,
@@ -153,9 +169,12 @@ def _get_region_name(req: Request) -> Row:
 
 def _check_endpoint(c: Connection, values: Row) -> None:
     """Check the references and the URL of a new or changed endpoint. Raises UnknownReference or BadPlaceholder."""
-    for match in _PLACEHOLDER.finditer(values.get("url", "")):
-        if match[1] not in _PLACEHOLDERS:
+    url = values.get("url", "")
+    for match in _PLACEHOLDER.finditer(url):
+        if match[1] not in (None, *_PLACEHOLDERS):
             raise BadPlaceholder(found=match[0])
+    if stray := re.search(r"%|\$\(", _PLACEHOLDER.sub("_", url)):
+        raise BadPlaceholder(found=f"a single {stray[0]}")
     if values.get("creates_region") and REGIONS.get(c, values["region_id"]) is None:
         REGIONS.insert(c, {"id": values["region_id"]})
     for noun, rows in (("service", SERVICES), ("region", REGIONS)):
@@ -177,17 +196,31 @@ ENDPOINT = declare(
         Attribute("interface", Enum(*INTERFACES), REQUIRED),
         Attribute("region_id", _REGION_ID),
         Attribute("region", _REGION_ID, column="", get=lambda row, req: row["region_id"]),
-        Attribute("url", Str(1, 1024, pattern=r"^[a-zA-Z0-9][a-zA-Z0-9+.-]*:.+"), REQUIRED),
+        Attribute("url", Str(1, 225, pattern=r"^[a-zA-Z0-9+.-]+:.+"), REQUIRED),
         ENABLED,
     ),
     create=_create_endpoint,
     update=lambda c, caller, row, changes: _check_endpoint(c, changes),
 )
+_SERVICES = build_crud_ops(SERVICE, build_query("type", "name"))
+_ENDPOINTS = build_crud_ops(
+    ENDPOINT, build_query("service_id", "region_id", interface=Enum(*INTERFACES)), given=_get_region_name
+)
+_REGION_QUERY = Query((Param("parent_region_id", Str(1, 255), many=True),), strict=True)
+_REGIONS = build_crud_ops(REGION, _REGION_QUERY, Access(read=None), _get_requested_id)
+
+
+def _check_extras(op: Op, when: When) -> Op:
+    """Return an operation on endpoints that checks the types of the extra attributes `name` and `description`."""
+    members = ENDPOINT.members(when, open=True, min=1).plus(Field("name", Str()), Field("description", Str(null=True)))
+    return replace(op, body=wrap("endpoint", members))
+
+
 OPS = (
-    *build_crud_ops(SERVICE),
-    *build_crud_ops(ENDPOINT, given=_get_region_name),
-    *(
-        replace(op, policy=None) if op.method == "GET" else op  # every user may read regions
-        for op in build_crud_ops(REGION, lambda req: True, _get_requested_id)
-    ),
+    *_SERVICES.values(),
+    *(_ENDPOINTS[name] for name in ("list", "show", "delete")),
+    _check_extras(_ENDPOINTS["create"], "create"),
+    _check_extras(_ENDPOINTS["update"], "update"),
+    *_REGIONS.values(),
+    replace(_REGIONS["create"], method="PUT", path="/v3/regions/{id}", handler=_put_region),
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -10,34 +10,37 @@ import sqlalchemy as sa
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Row
+from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.access_rules import REQUESTED_RULES, store_rules
-from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, declare, parse_expiry
+from kilonova.embedded.identity.api_conventions import NAME, declare, parse_expiry
+from kilonova.embedded.identity.listing import build_query, list_resources
 from kilonova.embedded.identity.model import Op, Request, Revocation, Token
-from kilonova.embedded.identity.policy import get_caller_token, get_user_target
+from kilonova.embedded.identity.policy import NotAuthorized, get_caller_token, get_user_target, refuse_trust_token
+from kilonova.embedded.identity.roles import ROLE_REFERENCES, resolve_role_ids, summarize_role
 from kilonova.embedded.identity.tables import CREDENTIALS, ROLES, USERS
 from kilonova.embedded.identity.tokens import load_access_rules, revoke_all
-from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.definition import Attribute, Caller, Resource, Search
-from kilonova.http.fields import Arr, Bool, Field, Obj, Str, wrap
+from kilonova.embedded.resource.definition import Attribute
+from kilonova.http.fields import Bool, Field, Null, Obj, Str, wrap
 from kilonova.http.views import ABSENT
 from kilonova.sql.connection import Connection
 
 _LOCK_USER = (
     sa.select(USERS.table.c.id).where(USERS.table.c.id == sa.bindparam("user", type_=sa.String)).with_for_update()
 )
-_ROLE = Obj(Field("id", Str(1, 64)), Field("name", Str(1, 255)), open=True, min=1)
 _CREATE = wrap(
     "application_credential",
     Obj(
-        Field("name", Str(1, 255), required=True),
+        Field("name", NAME, required=True),
         Field("description", Str(null=True)),
-        Field("secret", Str(1, 4096, null=True)),
+        Field("secret", Str(max=4096, null=True)),
         Field("expires_at", Str(null=True)),
-        Field("roles", Arr(_ROLE, null=True)),
+        Field("roles", ROLE_REFERENCES),
         Field("unrestricted", Bool(strict=True, null=True)),
         Field("access_rules", REQUESTED_RULES),
-        Field("project_id", Str(null=True)),
+        Field("system", Null),
+        Field("project_id", Str()),  # Keystone replaces these two
+        Field("id", Str()),
     ),
 )
 
@@ -52,7 +55,7 @@ class RoleNotHeld(Invalid):
 
 class CredentialRestricted(Forbidden):
     code = "credential_restricted"
-    message = "A restricted application credential may not make, show or remove application credentials."
+    message = "A restricted application credential may not make or remove application credentials."
 
 
 class TooManyCredentials(Forbidden):
@@ -68,6 +71,7 @@ class NameTaken(Conflict):
 
 
 def _require_unrestricted_token(req: Request) -> Token:
+    refuse_trust_token(req)
     token = get_caller_token(req)
     if token.credential is not None and not token.credential["unrestricted"]:
         raise CredentialRestricted
@@ -76,6 +80,8 @@ def _require_unrestricted_token(req: Request) -> Token:
 
 def _create(req: Request) -> dict[str, Any]:
     token, body = _require_unrestricted_token(req), req.body["application_credential"]
+    if token.system:
+        raise NotAuthorized(who="tokens for a project")
     if token.project is None:
         raise NeedsProject
     secret = body.get("secret") or ids.new_password(64)
@@ -86,11 +92,11 @@ def _create(req: Request) -> dict[str, Any]:
         "user_id": token.user["id"],
         "project_id": token.project["id"],
         "secret_hash": req.api.verifier.hash(secret),
-        "role_ids": _resolve_role_ids(token, body.get("roles")),
-        "unrestricted": bool(body.get("unrestricted")),
-        "expires_at": parse_expiry(body["expires_at"]) if body.get("expires_at") else None,
+        "unrestricted": body.get("unrestricted"),
+        "expires_at": None if body.get("expires_at") is None else parse_expiry(body["expires_at"]),
     }
     with req.api.database.write() as connection:
+        row["role_ids"] = _choose_role_ids(connection, token, body.get("roles", ()))
         _check_limit(connection, row["user_id"], req.api.settings.application_credentials)
         if CREDENTIALS.find(connection, {"user_id": row["user_id"], "name": row["name"]}):
             raise NameTaken(name=row["name"])
@@ -110,26 +116,17 @@ def _check_limit(connection: Connection, user_id: str, limit: int) -> None:
         raise TooManyCredentials(limit=limit)
 
 
-def _resolve_role_ids(token: Token, requested: list[dict[str, str]] | None) -> list[str]:
-    if not requested:
-        return [role["id"] for role in token.roles]
-    role_ids = []
-    for reference in requested:
-        role = next(
-            (
-                role
-                for role in token.roles
-                if role["id"] == reference.get("id", role["id"]) and role["name"] == reference.get("name", role["name"])
-            ),
-            None,
-        )
-        if role is None:
-            raise RoleNotHeld(role=reference.get("name") or reference.get("id"))
-        role_ids.append(role["id"])
-    return list(dict.fromkeys(role_ids))
+def _choose_role_ids(connection: Connection, token: Token, requested: Sequence[Row]) -> list[str]:
+    """Return the requested roles with those that they imply, or else the token's. Raises RoleNotHeld."""
+    held = [role["id"] for role in token.roles]
+    role_ids = resolve_role_ids(connection, requested)
+    if missing := set(role_ids) - set(held):
+        raise RoleNotHeld(role=min(missing))
+    return [role["id"] for role in grants.expand_implied(role_ids, token.roles)] if role_ids else held
 
 
 def _find(req: Request) -> Row:
+    refuse_trust_token(req)
     with req.api.database.read() as connection:
         row = CREDENTIALS.get(connection, req.path["id"])
         if row is None or row["user_id"] != req.path["user_id"]:
@@ -152,14 +149,13 @@ def _derive(connection: Connection, rows: list[Row]) -> None:
     roles = {role["id"]: role for role in ROLES.find(connection)}
     for row in rows:
         held = (roles[key] for key in row["role_ids"] if key in roles)
-        row["roles"] = [{"id": role["id"], "name": role["name"], "domain_id": None} for role in held]
+        row["roles"] = list(map(summarize_role, held))
         row["access_rules"] = list(load_access_rules(connection, row) or ())
 
 
-def _search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Build the search for the application credentials of the user in the URL path."""
-    name = {"name": req.query["name"]} if "name" in req.query else {}
-    return Search(match_columns({"user_id": req.path["user_id"]} | name), (("name", False),))
+def _list(req: Request) -> Row:
+    refuse_trust_token(req)
+    return list_resources(req, CREDENTIAL, {"user_id": req.path["user_id"]}, by_name=True)
 
 
 def _build_links(row: Row, req: Request) -> Row:
@@ -180,18 +176,14 @@ CREDENTIAL = declare(
         Attribute("system", column=""),
         Attribute("expires_at", get=_format_expiry),
     ),
-    replace(CONVENTIONS, search=_search),
     derive=_derive,
     links=_build_links,
 )
 _PATH = "/v3/users/{user_id}/application_credentials"
 OPS = (
-    Op(
-        "GET", _PATH, handlers.build_list_handler(CREDENTIAL), policy="read_or_owner", target=get_user_target,
-        query=ANY_QUERY,
-    ),
+    Op("GET", _PATH, _list, policy="global_read_or_owner", target=get_user_target, query=build_query("name")),
     Op("POST", _PATH, _create, policy="owner", target=get_user_target, body=_CREATE, ok=201, errors=(409,)),
-    Op("GET", f"{_PATH}/{{id}}", lambda req: handlers.render_one(req, CREDENTIAL, _find(req)), policy="read_or_owner",
-       target=get_user_target),
-    Op("DELETE", f"{_PATH}/{{id}}", _delete, policy="admin_or_owner", target=get_user_target, ok=204),
+    Op("GET", f"{_PATH}/{{id}}", lambda req: handlers.render_one(req, CREDENTIAL, _find(req)),
+       policy="global_read_or_owner", target=get_user_target),
+    Op("DELETE", f"{_PATH}/{{id}}", _delete, policy="global_admin_or_owner", target=get_user_target, ok=204),
 )  # fmt: skip

@@ -93,9 +93,8 @@ def resolve_targets(connection: Connection, grant: Row) -> list[tuple[str, str]]
 
 def list_target_ids(connection: Connection, user_id: str, kind: str) -> list[str]:
     """Return the ids of the targets of `kind` (project, domain or system) on which a user has any role."""
-    targets = (
-        target for grant in find_user_grants(connection, user_id) for target in resolve_targets(connection, grant)
-    )
+    distinct = {(grant["target_kind"], grant["target_id"]): grant for grant in find_user_grants(connection, user_id)}
+    targets = (target for grant in distinct.values() for target in resolve_targets(connection, grant))
     return sorted({key for target_kind, key in targets if target_kind == kind})
 
 
@@ -105,9 +104,9 @@ def remove_grants(connection: Connection, where: Row) -> None:
         rows.delete(connection, where)
 
 
-def remove_target(connection: Connection, kind: str, target_id: str) -> None:
-    """Delete all grants on a project or domain, including those that the projects below it inherit."""
-    remove_grants(connection, {"target_kind": [kind, BELOW[kind]], "target_id": target_id})
+def remove_targets(connection: Connection, kind: str, target_ids: list[str]) -> None:
+    """Delete all grants on projects or domains, including those that the projects below them inherit."""
+    remove_grants(connection, {"target_kind": [kind, BELOW[kind]], "target_id": target_ids})
 
 
 def build_key(actor_id: str, kind: str, target_id: str, role_id: str, actor: str = "user") -> dict[str, Any]:

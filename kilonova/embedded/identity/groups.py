@@ -2,27 +2,28 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from kilonova.core.errors import NotFound
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.api_conventions import (
-    ANY_QUERY,
+    DESCRIPTION,
+    ID,
+    NAME,
+    Access,
     build_crud_ops,
+    check_name_free,
     check_unchanged,
-    common_attributes,
     declare,
-    render_list,
+    declare_name,
 )
+from kilonova.embedded.identity.listing import build_query, list_resources
 from kilonova.embedded.identity.model import Op, Request, Revocation
-from kilonova.embedded.identity.policy import get_user_target
-from kilonova.embedded.identity.projects import DOMAIN_ID, check_domain, get_domain_values
-from kilonova.embedded.identity.tables import GROUP_GRANTS, GROUPS, MEMBERSHIPS
+from kilonova.embedded.identity.policy import authorize_in_domain
+from kilonova.embedded.identity.projects import DOMAIN_ID, authorize_for_user, check_domain, get_domain_values
+from kilonova.embedded.identity.tables import GROUP_GRANTS, GROUPS, MEMBERSHIPS, USERS
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.embedded.identity.users import USER
-from kilonova.embedded.list_queries import match_columns
-from kilonova.embedded.resource import crud, handlers, lists
-from kilonova.embedded.resource.definition import Caller, Handler, Resource, get_caller
+from kilonova.embedded.resource import crud
+from kilonova.embedded.resource.definition import Caller, Resource, get_caller
 from kilonova.sql.connection import Connection
 
 
@@ -30,30 +31,34 @@ class NotAMember(NotFound):
     code, message = "not_a_member", "User '{user_id}' not found in group '{group_id}'."
 
 
-def remove_group(c: Connection, group_id: str) -> None:
-    """Delete a group with its memberships and roles. If it had roles, its members' tokens are revoked."""
-    if GROUP_GRANTS.delete(c, group_id):
-        for member in MEMBERSHIPS.find(c, {"group_id": group_id}):
-            revoke_all(c, user_id=member["user_id"])
-    MEMBERSHIPS.delete(c, {"group_id": group_id})
-    GROUPS.delete(c, group_id)
+def remove_groups(c: Connection, keys: list[str]) -> None:
+    """Delete groups with their memberships and roles. The members of those that had roles lose their tokens."""
+    for key in keys:
+        if GROUP_GRANTS.delete(c, key):
+            for member in MEMBERSHIPS.find(c, {"group_id": key}):
+                revoke_all(c, user_id=member["user_id"])
+    MEMBERSHIPS.delete(c, {"group_id": keys})
+    GROUPS.delete(c, {"id": keys})
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     check_domain(c, row)
+    check_name_free(c, GROUPS, row, row)
     GROUP.insert(c, row)
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+    check_name_free(c, GROUPS, row, changes)
     check_unchanged(row, changes, "domain_id")
 
 
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
-    remove_group(c, row["id"])
+    remove_groups(c, [row["id"]])
     caller.events.append(Revocation())
 
 
-GROUP = declare("group", GROUPS, (*common_attributes(64), DOMAIN_ID), create=_create, update=_update, delete=_delete)
+_ATTRIBUTES = (declare_name(64), DESCRIPTION, DOMAIN_ID)
+GROUP = declare("group", GROUPS, _ATTRIBUTES, create=_create, update=_update, delete=_delete)
 
 
 # -- members -----------------------------------------------------------------------------------------------------
@@ -101,31 +106,41 @@ def _remove_member(req: Request) -> None:
     crud.commit(caller, work)
 
 
-def _build_related_handler(owner: Resource, listed: Resource) -> Handler:
-    """Return a handler that lists the users of a group, or the groups of a user, with the usual filters."""
+def _authorize(req: Request) -> None:
+    """Check the policy of a request about members. A domain's token needs the group and the user to be its own."""
+    with req.api.database.read() as c:
+        named = ((rows, req.path.get(key)) for rows, key in ((GROUPS, "group_id"), (USERS, "user_id")))
+        domain_ids = [(rows.get(c, key) or {}).get("domain_id") for rows, key in named if key]
+    authorize_in_domain(req, req.op.also[0], "manager" if req.op.method in ("PUT", "DELETE") else "reader", *domain_ids)
 
-    def handler(req: Request) -> Row:
-        caller, column = get_caller(req), f"{owner.name}_id"
-        search = listed.conventions.search(req, caller, listed)
-        with req.api.database.read() as c:
-            key = crud.fetch(c, caller, owner, req.path[column])["id"]
-            related = match_columns(
-                {"id": [row[f"{listed.name}_id"] for row in MEMBERSHIPS.find(c, {column: key})]}, "of"
-            )
-            page = lists.fetch_page(c, caller, listed, replace(search, conditions=search.conditions & related))
-        return render_list(req, listed.plural, handlers.render_many(req, listed, page.rows))
 
-    return handler
+def _list_related(req: Request, owner: Resource, listed: Resource) -> Row:
+    """List the users of a group, or the groups of a user. A domain's token sees only those of its domain."""
+    column = f"{owner.name}_id"
+    with req.api.database.read() as c:
+        key = crud.fetch(c, get_caller(req), owner, req.path[column])["id"]
+        related = [row[f"{listed.name}_id"] for row in MEMBERSHIPS.find(c, {column: key})]
+    return list_resources(
+        req, listed, {"id": related} | ({"domain_id": req.ctx.domain_id} if req.ctx.domain_id else {})
+    )
+
+
+def _list_groups(req: Request) -> Row:
+    body = _list_related(req, USER, GROUP)
+    return body | {"groups": [group | {"membership_expires_at": None} for group in body["groups"]]}
 
 
 _MEMBER = "/v3/groups/{group_id}/users/{user_id}"
+_QUERY = build_query("marker", domain_id=ID, name=NAME)
+_ACCESS = Access("read", "admin_required", in_domain=True)
 OPS = (
-    *build_crud_ops(GROUP, given=lambda req: get_domain_values(req, "group")),
-    Op("GET", "/v3/groups/{group_id}/users", _build_related_handler(GROUP, USER), policy="read", query=ANY_QUERY),
-    Op("PUT", _MEMBER, _add_member, policy="admin_required", ok=204),
-    Op("HEAD", _MEMBER, _check_member, policy="read", ok=204),
-    Op("GET", _MEMBER, _check_member, policy="read", ok=204),
-    Op("DELETE", _MEMBER, _remove_member, policy="admin_required", ok=204),
-    Op("GET", "/v3/users/{user_id}/groups", _build_related_handler(USER, GROUP), policy="read_or_owner",
-       target=get_user_target, query=ANY_QUERY),
+    *build_crud_ops(GROUP, _QUERY, _ACCESS, lambda req: get_domain_values(req, "group")).values(),
+    Op("GET", "/v3/groups/{group_id}/users", lambda req: _list_related(req, GROUP, USER), target=_authorize,
+       also=("read",), query=build_query("domain_id", "enabled", "name", "password_expires_at")),
+    Op("PUT", _MEMBER, _add_member, target=_authorize, also=("admin_required",), ok=204),
+    Op("HEAD", _MEMBER, _check_member, target=_authorize, also=("read",), ok=204),
+    Op("GET", _MEMBER, _check_member, target=_authorize, also=("read",), ok=204),
+    Op("DELETE", _MEMBER, _remove_member, target=_authorize, also=("admin_required",), ok=204),
+    Op("GET", "/v3/users/{user_id}/groups", _list_groups, target=authorize_for_user, also=("read",),
+       query=build_query("name")),
 )  # fmt: skip

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
-from kilonova.core.errors import Conflict, Forbidden, Invalid
+from kilonova.core.errors import Forbidden, Invalid
 from kilonova.embedded.database_access import Duplicate, Row
-from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
+from kilonova.embedded.identity.api_conventions import ID, NAME, SHORT_TEXT, declare
+from kilonova.embedded.identity.listing import build_query, list_resources
 from kilonova.embedded.identity.model import Op, Request
 from kilonova.embedded.identity.tables import (
     DEFAULT_ENDPOINTS,
@@ -18,10 +18,9 @@ from kilonova.embedded.identity.tables import (
     REGISTERED_LIMITS,
     SERVICES,
 )
-from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import crud, handlers
-from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
-from kilonova.http.fields import Arr, Int, Str, wrap
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, get_caller
+from kilonova.http.fields import Arr, Int, Query, Str, wrap
 from kilonova.sql.connection import Connection
 
 _MODEL = {
@@ -39,8 +38,8 @@ class NotRegistered(Forbidden):
     message = "There is no registered limit for {resource_name} of service {service_id} in that region."
 
 
-class LimitInUse(Conflict):
-    code, message = "limit_in_use", "The registered limit has limits of projects and cannot be removed or moved."
+class LimitInUse(Forbidden):
+    code, message = "limit_in_use", "The registered limit has limits of projects and cannot be changed or deleted."
 
 
 def _check_references(c: Connection, row: Row) -> None:
@@ -76,9 +75,9 @@ def _register(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _change_registered(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    if any(changes.get(name, row[name]) != row[name] for name in _KEY_COLUMNS):
-        _check_references(c, changes)
-        _check_not_in_use(c, row)
+    _check_references(c, changes)
+    _check_not_in_use(c, row)
+    if changes.keys() & _KEY_COLUMNS:  # Keystone also refuses the limit's own values
         _check_unique(c, REGISTERED, row | changes, _KEY_COLUMNS)
 
 
@@ -115,44 +114,56 @@ def _find_registered_id(c: Connection, limit: Row) -> str | None:
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     if (row["project_id"] is None) == (row["domain_id"] is None):
         raise UnknownReference(noun="project or domain", id="(exactly one is needed)")
+    if row["project_id"] and DOMAINS.get(c, row["project_id"]):
+        row["project_id"], row["domain_id"] = None, row["project_id"]
     _check_references(c, row)
     if _find_registered_id(c, row) is None:
         raise NotRegistered(**row)
     _insert_new(c, LIMIT, row, (*_KEY_COLUMNS, "project_id", "domain_id"))
 
 
-def _search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Build the search for limits: readers and services see all, other callers only their project's."""
-    base_search = build_search(req, caller, resource)
+def _is_own(req: Request, c: Connection, limit: Row) -> bool:
+    """Return whether a limit is of the token's project, or of its domain or a project in that."""
+    if not req.ctx.domain_id:
+        return limit["project_id"] is not None and limit["project_id"] == req.ctx.project_id
+    owner = PROJECTS.get(c, limit["project_id"]) if limit["project_id"] else limit
+    return owner is not None and owner["domain_id"] == req.ctx.domain_id
+
+
+def _list(req: Request) -> Row:
+    """List limits: readers and services see all, other callers only their own."""
     if req.allowed("service_or_read"):
-        return base_search
-    own = [] if caller.project_id is None else [caller.project_id]
-    return replace(base_search, conditions=base_search.conditions & match_columns({"project_id": own}, "own"))
+        return list_resources(req, LIMIT, {})
+    if not req.ctx.domain_id:
+        return list_resources(req, LIMIT, {"project_id": [req.ctx.project_id] if req.ctx.project_id else []})
+    with req.api.database.read() as c:
+        own = [limit["id"] for limit in LIMITS.find(c) if _is_own(req, c, limit)]
+    return list_resources(req, LIMIT, {"id": own})
 
 
 def _show(req: Request) -> Row:
-    """Show a project limit. Readers may see any limit, other callers only their own project's."""
-    key, project = req.path["id"], req.ctx.project_id
+    """Show a limit. Readers may see any limit, other callers only their own."""
     with req.api.database.read() as c:
-        own = project is not None and LIMITS.find(c, {"id": key, "project_id": project})
-    if not own:
-        req.authorize("read")
-    return handlers.render_one(req, LIMIT, crud.show(get_caller(req), LIMIT, key))
+        limit = LIMITS.get(c, req.path["id"])
+        if limit is None or not _is_own(req, c, limit):
+            req.authorize("read")
+    return handlers.render_one(req, LIMIT, crud.show(get_caller(req), LIMIT, req.path["id"]))
 
 
 # -- declarations ------------------------------------------------------------------------------------------------
 
 _KEY_COLUMNS = ("service_id", "region_id", "resource_name")
 _NUMBER = Int(-1, 2147483647, strict=True)
+_FILTERS = {"service_id": Str(format="uuid"), "region_id": Str(1, 255), "resource_name": NAME}
 REGISTERED = declare(
     "registered_limit",
     REGISTERED_LIMITS,
     (
         Attribute("service_id", Str(1, 64), REQUIRED),
         Attribute("region_id", Str(1, 255, null=True)),
-        Attribute("resource_name", Str(1, 255), REQUIRED),
+        Attribute("resource_name", NAME, REQUIRED),
         Attribute("default_limit", _NUMBER, REQUIRED),
-        Attribute("description", Str(null=True)),
+        Attribute("description", SHORT_TEXT),
     ),
     create=_register,
     update=_change_registered,
@@ -164,28 +175,27 @@ LIMIT = declare(
     (
         Attribute("service_id", Str(1, 64), REQUIRED, set="create"),
         Attribute("region_id", Str(1, 255, null=True), set="create"),
-        Attribute("resource_name", Str(1, 255), REQUIRED, set="create"),
+        Attribute("resource_name", NAME, REQUIRED, set="create"),
         Attribute("resource_limit", _NUMBER, REQUIRED),
-        Attribute("description", Str(null=True)),
-        Attribute("project_id", Str(1, 64, null=True), set="create"),
-        Attribute("domain_id", Str(1, 64, null=True), set="create"),
+        Attribute("description", SHORT_TEXT),
+        Attribute("project_id", ID, set="create"),
+        Attribute("domain_id", ID, set="create"),
     ),
-    replace(CONVENTIONS, search=_search),
     create=_create,
 )
 
 
-def _build_ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
+def _build_ops(resource: Resource, list_all: Handler, show: Handler, query: Query) -> tuple[Op, ...]:
     """Return the API operations for registered limits or project limits, which are created in bulk."""
 
     def create(req: Request) -> Any:
         rows = crud.create(get_caller(req), resource, req.body[resource.plural])
-        return render_list(req, resource.plural, handlers.render_many(req, resource, rows))
+        return {resource.plural: handlers.render_many(req, resource, rows)}
 
-    path, admin = f"/v3/{resource.plural}", "admin_required"
+    path, admin = f"/v3/{resource.plural}", "global_admin"
     item_path, body = path + "/{id}", wrap(resource.plural, Arr(resource.members("create"), min=1))
     return (
-        Op("GET", path, handlers.build_list_handler(resource), query=ANY_QUERY),
+        Op("GET", path, list_all, query=query),
         Op("GET", item_path, show),
         Op("POST", path, create, policy=admin, body=body, ok=201, errors=(409,)),
         Op(
@@ -196,12 +206,17 @@ def _build_ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
             body=resource.body("update"),
             errors=(409,),
         ),
-        Op("DELETE", item_path, handlers.build_delete_handler(resource), policy=admin, ok=204, errors=(409,)),
+        Op("DELETE", item_path, handlers.build_delete_handler(resource), policy=admin, ok=204),
     )
 
 
 OPS = (
-    *_build_ops(REGISTERED, handlers.build_show_handler(REGISTERED)),
+    *_build_ops(
+        REGISTERED,
+        handlers.build_list_handler(REGISTERED),
+        handlers.build_show_handler(REGISTERED),
+        build_query(**_FILTERS),
+    ),
     Op("GET", "/v3/limits/model", lambda req: {"model": _MODEL}),
-    *_build_ops(LIMIT, _show),
+    *_build_ops(LIMIT, _list, _show, build_query(**_FILTERS, project_id=ID, domain_id=ID)),
 )

@@ -1,11 +1,12 @@
 """Login with a password, a token or an application credential, and selection of the token's scope.
 
-Every wrong credential raises the same BadCredentials, so that it does not reveal which accounts exist.
+A name has precedence over an id. Every wrong password or name raises the same BadCredentials, so that it does not
+reveal which accounts exist.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
@@ -20,6 +21,8 @@ from kilonova.embedded.identity.options import get_options
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, PROJECTS, USERS
 from kilonova.embedded.identity.tokens import BadCredentials
 from kilonova.sql.connection import Connection
+
+_SCOPES = ("project", "domain", "system", "OS-TRUST:trust", "unscoped")
 
 
 class LoginIncomplete(Invalid):
@@ -49,6 +52,7 @@ class Subject:
     until: datetime | None = None
     credential_id: str | None = None
     from_system: bool = False
+    audit_chain_id: str | None = None
 
 
 def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple[str, Token]:
@@ -64,17 +68,23 @@ def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple
         _check_multi_factor_rules(subject)
         scope = _select_scope(connection, subject, auth.get("scope"))
     return tokens.issue(
-        identity, subject.user["id"], scope, subject.methods, until=subject.until, credential_id=subject.credential_id
+        identity,
+        subject.user["id"],
+        scope,
+        subject.methods,
+        until=subject.until,
+        credential_id=subject.credential_id,
+        audit_chain_id=subject.audit_chain_id,
     )
 
 
 def _authenticate(identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None) -> Subject:
     subjects = []
+    if missing := set(payload["methods"]) - payload.keys():
+        raise LoginIncomplete(what=min(missing))
     for method in dict.fromkeys(payload["methods"]):
         if method not in _METHODS:
             raise BadCredentials
-        if method not in payload:
-            raise LoginIncomplete(what=method)
         subjects.append(_METHODS[method](identity, connection, payload[method], client))
     if not subjects or len({subject.user["id"] for subject in subjects}) != 1:
         raise BadCredentials
@@ -83,18 +93,20 @@ def _authenticate(identity: Identity, connection: Connection, payload: dict[str,
     first = next((subject for subject in subjects if subject.bound), subjects[0])
     expiries = [subject.until for subject in subjects if subject.until]
     from_system = any(subject.from_system for subject in subjects)
-    return Subject(first.user, methods, first.bound, min(expiries, default=None), first.credential_id, from_system)
+    chain = next(filter(None, (subject.audit_chain_id for subject in subjects)), None)
+    return replace(
+        first, methods=methods, until=min(expiries, default=None), from_system=from_system, audit_chain_id=chain
+    )
 
 
 def _check_multi_factor_rules(subject: Subject) -> None:
     """Raise MethodsInsufficient unless the login used all methods of one of the user's rules.
 
-    As in Keystone, methods that the service lacks, such as `totp`, are dropped from the rules, and the rules do not
-    apply to application credentials.
+    As in Keystone, methods that it lacks by default, such as `totp`, are dropped from the rules.
     """
     options = get_options(subject.user)
-    rules = [known for rule in options.get("multi_factor_auth_rules", ()) if (known := _METHODS.keys() & rule)]
-    applies = rules and options.get("multi_factor_auth_enabled", True) and subject.credential_id is None
+    rules = [known for rule in options.get("multi_factor_auth_rules", ()) if (known := _KEYSTONE_METHODS & set(rule))]
+    applies = rules and options.get("multi_factor_auth_enabled", True)
     if applies and not any(rule.issubset(subject.methods) for rule in rules):
         raise MethodsInsufficient(required=", or ".join(" and ".join(sorted(rule)) for rule in rules))
 
@@ -103,14 +115,18 @@ def _authenticate_password(
     identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None
 ) -> Subject:
     reference = payload.get("user")
-    if not isinstance(reference, dict) or not isinstance(reference.get("password"), str):
-        raise LoginIncomplete(what="user and password")
+    if reference is None:
+        raise LoginIncomplete(what="the user")
     user, account = _find_user(connection, reference)
     # Even the right password of a disabled account is treated as wrong, so that nobody can guess it.
-    hashed = user["password_hash"] if user and delegation.is_user_enabled(connection, user) else None
+    hashed = (
+        user["password_hash"]
+        if user and "password" in reference and delegation.is_user_enabled(connection, user)
+        else None
+    )
     exempt = user is not None and get_options(user).get("ignore_lockout_failure_attempts")
     is_valid = identity.throttle.check(
-        None if exempt else client, account, lambda: identity.verifier.matches(reference["password"], hashed)
+        None if exempt else client, account, lambda: identity.verifier.matches(reference.get("password", ""), hashed)
     )
     if user is None or not is_valid:
         raise BadCredentials
@@ -120,27 +136,24 @@ def _authenticate_password(
 def _authenticate_token(
     identity: Identity, connection: Connection, payload: dict[str, Any], _client: str | None
 ) -> Subject:
-    if not isinstance(payload.get("id"), str):
-        raise LoginIncomplete(what="the id of the token")
-    token = tokens.find(identity, payload["id"])
-    if token is None:
-        raise BadCredentials
+    token = tokens.get(identity, payload["id"])
     if token.credential:
         raise TokenExchangeForbidden(kind="from an application credential", other="another token")
     if token.trust:
         raise TokenExchangeForbidden(kind="for a trust", other="another token")
     methods = tuple(dict.fromkeys(("token", *token.methods)))
-    return Subject(token.user, methods, until=token.expires_at, from_system=token.scope.system)
+    chain = token.audit_chain_id or token.audit_id
+    return Subject(token.user, methods, until=token.expires_at, from_system=token.system, audit_chain_id=chain)
 
 
 def _authenticate_credential(
     identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None
 ) -> Subject:
-    if not isinstance(payload.get("secret"), str):
-        raise LoginIncomplete(what="the secret of the application credential")
     credential, account = _find_credential(connection, payload)
-    hashed = credential["secret_hash"] if credential else None
-    is_valid = identity.throttle.check(client, account, lambda: identity.verifier.matches(payload["secret"], hashed))
+    hashed, secret = credential["secret_hash"] if credential else None, payload.get("secret", "")
+    is_valid = identity.throttle.check(client, account, lambda: identity.verifier.matches(secret, hashed))
+    if credential is None and payload.get("id"):
+        raise ResourceNotFound(name="application credential", id=payload["id"])
     user = USERS.get(connection, credential["user_id"]) if credential else None
     if credential is None or user is None or not is_valid:
         raise BadCredentials
@@ -155,10 +168,10 @@ def _find_credential(connection: Connection, payload: dict[str, Any]) -> tuple[R
 
     Returns the credential (or None), and the key under which the login rate limiter counts failures for it.
     """
-    if isinstance(payload.get("id"), str):
+    if payload.get("id"):
         credential = CREDENTIALS.get(connection, payload["id"])
         return credential, Account(("application credential", payload["id"]), known=credential is not None)
-    if not isinstance(payload.get("name"), str) or not isinstance(payload.get("user"), dict):
+    if not payload.get("name") or not payload.get("user"):
         raise LoginIncomplete(what="the id, or the name and user, of the application credential")
     owner, account = _find_user(connection, payload["user"])
     where = {"user_id": owner["id"] if owner else "", "name": payload["name"]}
@@ -173,6 +186,7 @@ _METHODS = {
     "token": _authenticate_token,
     "application_credential": _authenticate_credential,
 }
+_KEYSTONE_METHODS = {*_METHODS, "external", "mapped", "oauth1"}
 
 
 def _find_user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None, Account]:
@@ -181,10 +195,10 @@ def _find_user(connection: Connection, reference: dict[str, Any]) -> tuple[Row |
     Returns the user (or None), and the key under which the login rate limiter counts wrong passwords. They are counted
     for unknown user names too.
     """
-    if isinstance(reference.get("id"), str):
+    if reference.get("id") and not reference.get("name"):
         user = USERS.get(connection, reference["id"])
         return user, user_account(reference["id"], known=user is not None)
-    if not isinstance(reference.get("name"), str):
+    if not reference.get("name"):
         raise LoginIncomplete(what="the id or name of the user")
     domain = _find_domain(connection, reference.get("domain"), "the domain of the user")
     where = {"domain_id": domain["id"] if domain else "", "name": reference["name"]}
@@ -195,11 +209,11 @@ def _find_user(connection: Connection, reference: dict[str, Any]) -> tuple[Row |
     return user, user_account(user["id"])
 
 
-def _find_domain(connection: Connection, reference: Any, what: str) -> Row | None:
-    if isinstance(reference, dict) and isinstance(reference.get("id"), str):
-        return DOMAINS.get(connection, reference["id"])
-    if isinstance(reference, dict) and isinstance(reference.get("name"), str):
+def _find_domain(connection: Connection, reference: Row | None, what: str) -> Row | None:
+    if reference and reference.get("name"):
         return next(iter(DOMAINS.find(connection, {"name": reference["name"]})), None)
+    if reference and reference.get("id"):
+        return DOMAINS.get(connection, reference["id"])
     raise LoginIncomplete(what=what)
 
 
@@ -214,28 +228,22 @@ def _parse_scope(connection: Connection, subject: Subject, requested: Any) -> Sc
         return _get_default_scope(connection, subject.user)
     if requested == "unscoped":
         return Scope()
-    if not isinstance(requested, dict) or len(requested) != 1:
-        raise LoginIncomplete(what="exactly one of project, domain, system, OS-TRUST:trust")
-    if "unscoped" in requested:
-        return Scope()
-    if "system" in requested:
-        if requested["system"] != {"all": True}:
-            raise LoginIncomplete(what="system: {all: true}")
-        return Scope(system=True)
-    if "domain" in requested:
+    kinds = [kind for kind in _SCOPES if kind in requested]
+    if len(kinds) != 1:
+        raise LoginIncomplete(what=f"exactly one of {', '.join(_SCOPES)}")
+    if kinds[0] in ("unscoped", "system"):
+        return Scope(system=kinds[0] == "system")
+    if kinds[0] == "domain":
         domain = _find_domain(connection, requested["domain"], "the id or name of the domain")
         if domain is None:
             raise BadCredentials
         return Scope(domain_id=domain["id"])
-    if "project" in requested:
-        return _parse_project_scope(connection, requested["project"])
-    if "OS-TRUST:trust" in requested:
-        return _parse_trust_scope(connection, requested["OS-TRUST:trust"])
-    raise LoginIncomplete(what="project, domain, system or OS-TRUST:trust")
+    parse = _parse_project_scope if kinds[0] == "project" else _parse_trust_scope
+    return parse(connection, requested[kinds[0]])
 
 
-def _parse_trust_scope(connection: Connection, reference: Any) -> Scope:
-    if not isinstance(reference, dict) or not isinstance(reference.get("id"), str) or not reference["id"]:
+def _parse_trust_scope(connection: Connection, reference: Row) -> Scope:
+    if not reference.get("id"):
         raise LoginIncomplete(what="the id of the trust")
     trust = delegation.find_usable(connection, reference["id"])
     if trust is None:
@@ -245,10 +253,10 @@ def _parse_trust_scope(connection: Connection, reference: Any) -> Scope:
     return Scope(project_id=trust["project_id"], trust_id=trust["id"])
 
 
-def _parse_project_scope(connection: Connection, reference: Any) -> Scope:
-    if isinstance(reference, dict) and isinstance(reference.get("id"), str):
+def _parse_project_scope(connection: Connection, reference: Row) -> Scope:
+    if reference.get("id") and not reference.get("name"):
         return Scope(project_id=reference["id"])
-    if not isinstance(reference, dict) or not isinstance(reference.get("name"), str):
+    if not reference.get("name"):
         raise LoginIncomplete(what="the id or name of the project")
     domain = _find_domain(connection, reference.get("domain"), "the domain of the project")
     where = {"domain_id": domain["id"] if domain else "", "name": reference["name"]}
@@ -266,6 +274,10 @@ def _get_default_scope(connection: Connection, user: Row) -> Scope:
     project_id = user["default_project_id"]
     if project_id and grants.list_effective_roles(connection, user["id"], "project", project_id):
         project = PROJECTS.get(connection, project_id)
-        if project is not None and project["enabled"]:
+        if (
+            project is not None
+            and project["enabled"]
+            and DOMAINS.any(connection, {"id": project["domain_id"], "enabled": True})
+        ):
             return Scope(project_id=project_id)
     return Scope()

@@ -26,7 +26,7 @@ def get_options(row: Row) -> Row:
 
 
 def _declare(*fields: Field) -> Attribute:
-    return Attribute("options", Obj(*fields, null=True), get=lambda row, req: get_options(row))
+    return Attribute("options", Obj(*fields), get=lambda row, req: get_options(row))
 
 
 OPTIONS = _declare(Field("immutable", _FLAG))
@@ -45,7 +45,7 @@ def merge_options(row: Row, changes: Row) -> None:
     Raises Immutable if the resource is immutable, unless the update only unsets that option.
     """
     if "options" in changes:
-        changes["options"] = get_options(row) | (changes["options"] or {})
+        changes["options"] = get_options(row) | changes["options"]
     changes_more = changes.keys() - {"options", "extra"} or changes["extra"] != row["extra"]
     if changes_more or get_options(row | changes).get("immutable"):
         check_mutable(row)

@@ -11,6 +11,7 @@ from kilonova.embedded.list_queries import index_for_lists
 from kilonova.sql.types import Json, Timestamp
 
 metadata = sa.MetaData()
+DEFAULT_DOMAIN = "default"
 NO_DOMAIN = ""
 """The `domain_id` of a global role. It is not NULL, which a unique constraint would ignore."""
 
@@ -183,7 +184,7 @@ CREDENTIALS = Rows(
         sa.Column("project_id", sa.String(64), nullable=False),
         sa.Column("secret_hash", sa.String(255), nullable=False),
         sa.Column("role_ids", Json, nullable=False),
-        sa.Column("unrestricted", sa.Boolean, nullable=False, default=False),
+        sa.Column("unrestricted", sa.Boolean),
         sa.Column("expires_at", Timestamp),
         sa.Column("access_rule_ids", Json),
         sa.UniqueConstraint("user_id", "name", name="identity_application_credential_name"),
@@ -257,4 +258,6 @@ LIMITS = Rows(
         sa.Column("description", sa.Text),
     )
 )
+index_for_lists(REGISTERED_LIMITS.table, "resource_name")
 index_for_lists(LIMITS.table, "project_id")
+sa.Index("identity_limits_resource", LIMITS.table.c.resource_name, LIMITS.table.c.project_id)

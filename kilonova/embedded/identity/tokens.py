@@ -143,13 +143,18 @@ def get(identity: Identity, secret: str, *, allow_expired: bool = False) -> Toke
     return token
 
 
-def revoke(identity: Identity, secret: str) -> None:
-    """Revoke one token immediately. Raises TokenNotFound if it does not exist."""
+def revoke(identity: Identity, secret: str, *, cascade: bool = True) -> None:
+    """Revoke one token immediately. Raises TokenNotFound if it does not exist.
+
+    cascade: if it is the first token of an exchange, also revoke those that were obtained from it.
+    """
     key = compute_token_id(secret)
     with identity.database.write() as connection:
-        if not TOKENS.delete(connection, key):
+        row = TOKENS.get(connection, key)
+        if row is None or not TOKENS.delete(connection, key):
             raise TokenNotFound
-    identity.apply_revocation(Revocation(token=key, secret=secret))
+        had_more = cascade and TOKENS.delete(connection, {"audit_chain_id": row["audit_id"]})
+    identity.apply_revocation(Revocation(user_id=row["user_id"]) if had_more else Revocation(token=key, secret=secret))
 
 
 def revoke_all(connection: Connection, **filters: Any) -> None:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Forbidden, Invalid
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import delegation, grants
-from kilonova.embedded.identity.api_conventions import ANY_QUERY, declare, not_found_factory, parse_expiry, render_list
+from kilonova.embedded.identity.api_conventions import ANY_QUERY, declare, not_found_factory, parse_expiry
+from kilonova.embedded.identity.listing import render_list
 from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.policy import get_caller_token
 from kilonova.embedded.identity.roles import ROLE, ROLE_REFERENCES, resolve_role_ids
@@ -30,6 +29,10 @@ class TrustForbidden(Forbidden):
 
 class UsesWithRedelegation(Invalid):
     code, message = "uses_with_redelegation", "A trust that allows redelegation cannot have remaining_uses."
+
+
+class ExpiryNotInherited(Invalid):
+    code, message = "expiry_not_inherited", "A trust that is redelegated from one without an expiry cannot have one."
 
 
 class TrustExists(Conflict):
@@ -67,6 +70,7 @@ def _create(req: Request) -> Row:
         if token.trust is not None:
             _redelegate(c, token.trust["id"], body, row)
         if body.get("redelegated_trust_id") not in (None, row["redelegated_trust_id"]):
+            _fetch(c, body["redelegated_trust_id"])
             raise TrustForbidden(reason="a trust is redelegated only with one of its tokens")
         _check_unique(c, row)
         TRUSTS.insert(c, row)
@@ -91,7 +95,9 @@ def _build_row(c: Connection, body: Row) -> Row:
         "id": ids.new_hex(),
         "project_id": project_id,
         "role_ids": role_ids,
-        "expires_at": None if body.get("expires_at") is None else parse_expiry(body["expires_at"]),
+        "expires_at": None
+        if body.get("expires_at") is None
+        else parse_expiry(body["expires_at"]).replace(microsecond=0),
         "redelegation_count": _get_redelegation_count(body),
         "redelegated_trust_id": None,
         "extra": {name: value for name, value in body.items() if name not in TRUST.named},
@@ -125,18 +131,17 @@ def _redelegate(c: Connection, parent_id: str, body: Row, row: Row) -> None:
     ):
         if is_broken:
             raise TrustForbidden(reason=reason)
+    if row["expires_at"] and not parent["expires_at"]:
+        raise ExpiryNotInherited
     row.update(
         redelegated_trust_id=parent_id, expires_at=expiry, redelegation_count=min(left, row["redelegation_count"])
     )
 
 
 def _check_unique(c: Connection, row: Row) -> None:
-    """Raise TrustExists for a second trust that expires in the same second. Without an expiry, trusts may repeat."""
-    if row["expires_at"] is None or row["project_id"] is None:
-        return
-    second: datetime = row["expires_at"].replace(microsecond=0)
-    similar = TRUSTS.find(c, {name: row[name] for name in (*_PARTIES, "project_id", "impersonation")})
-    if any(other["expires_at"] and other["expires_at"].replace(microsecond=0) == second for other in similar):
+    """Raise TrustExists for a second trust with the same expiry. Without one, trusts may repeat."""
+    key = {name: row[name] for name in (*_PARTIES, "project_id", "impersonation", "expires_at")}
+    if None not in key.values() and TRUSTS.any(c, key):
         raise TrustExists
 
 
@@ -220,11 +225,11 @@ TRUST = declare(
     links=lambda row, req: {"self": f"{req.base_url}{_PATH}/{row['id']}"},
 )
 OPS = (
-    Op("GET", _PATH, _list, query=ANY_QUERY),
+    Op("GET", _PATH, _list, also=("read",), query=ANY_QUERY),
     Op("POST", _PATH, _create, body=TRUST.body("create", open=True), ok=201, errors=(409,)),
-    Op("GET", _PATH + "/{id}", _show),
-    Op("DELETE", _PATH + "/{id}", _delete, ok=204),
-    Op("GET", _PATH + "/{id}/roles", _list_roles),
-    Op("GET", _PATH + "/{id}/roles/{role_id}", _show_role),
-    Op("HEAD", _PATH + "/{id}/roles/{role_id}", _show_role),
+    Op("GET", _PATH + "/{id}", _show, also=("read",)),
+    Op("DELETE", _PATH + "/{id}", _delete, also=("admin_required",), ok=204),
+    Op("GET", _PATH + "/{id}/roles", _list_roles, also=("read",)),
+    Op("GET", _PATH + "/{id}/roles/{role_id}", _show_role, also=("read",)),
+    Op("HEAD", _PATH + "/{id}/roles/{role_id}", _show_role, also=("read",)),
 )

@@ -79,7 +79,7 @@ def test_the_service_sees_all_projects_and_a_member_its_own(cloud, service, memb
     assert refusal(cloud, member.list_projects) == (403, RemoteForbidden)
 
 
-@covers(HttpIdentity, "get_limits", "get_registered_limits")
+@covers(HttpIdentity, "get_limits", "get_registered_limits", "fetch_catalog")
 def test_a_projects_limit_overrides_the_registered_one_of_its_service_and_region(cloud, service, member, call, create):
     (images,) = call("GET", "/services?type=image")["services"]
     place = {"service_id": images["id"], "resource_name": RESOURCE, "in_list": True}
@@ -87,6 +87,7 @@ def test_a_projects_limit_overrides_the_registered_one_of_its_service_and_region
     create("registered_limit", default_limit=2, region_id="RegionOne", **place)
     create("limit", resource_limit=-1, region_id="RegionOne", project_id=cloud.member.project_id, **place)
     for client in (service, member):
+        assert images["id"] in [entry["id"] for entry in client.fetch_catalog()]
         registered = [client.get_registered_limits(region, "image")[RESOURCE] for region in ("RegionOne", "Elsewhere")]
         assert registered == [2, 1]
         assert client.get_limits(cloud.member.project_id, "RegionOne", "image")[RESOURCE] == -1

@@ -82,6 +82,7 @@ PATHS = {
     "/v3/users/{user_id}/access_rules/{id}": "/v3/users/<user>/access_rules/<rule>",
     "/v3/services/{id}": "/v3/services/<spare service>",
     "/v3/endpoints/{id}": "/v3/endpoints/<endpoint>",
+    "PUT /v3/regions/{id}": "/v3/regions/<new>",
     "/v3/regions/{id}": "/v3/regions/<region>",
     "/v3/registered_limits/{id}": "/v3/registered_limits/<registered>",
     "/v3/limits/{id}": "/v3/limits/<limit>",
@@ -100,6 +101,7 @@ BODIES = {
     "POST /v3/services": {"service": {"type": "<new>"}},
     "POST /v3/endpoints": _ENDPOINT,
     "POST /v3/regions": {"region": {}},
+    "PUT /v3/regions/{id}": {"region": {}},
     **{
         f"PATCH /v3/{noun}s/{{id}}": {noun: {"description": "new"}}
         for noun in ("group", "service", "endpoint", "region")

@@ -39,7 +39,7 @@ def test_another_content_type_is_unsupported(target: Target, admin: ComputeClien
     status, document, _ = send_request(
         admin, target, "POST", POSTED[target.name], b"<a/>", Content_Type="application/xml"
     )
-    assert status == 415
+    assert status == (400 if target.name == "identity" else 415)
     assert target.message(document)
 
 
@@ -59,7 +59,7 @@ def test_a_wrong_method_is_not_served(target: Target, admin: ComputeClient, meth
 @pytest.mark.parametrize("path", ["/nothing", "/{list}/", "/{list}//", "/{list}/%00", "/{list}/a/b/c/d", "/%2e%2e/x"])
 def test_a_path_that_is_not_there_is_not_found(target: Target, admin: ComputeClient, path: str) -> None:
     status, _, _ = send_request(admin, target, "GET", path.replace("/{list}", LISTS[target.name]))
-    assert status in (404, 300)
+    assert status in ((200,) if target.name == "identity" and path.endswith("/") else (404, 300))  # as in Keystone
 
 
 def test_a_null_character_in_an_id_gets_the_json_error_of_the_api(admin: ComputeClient) -> None:

@@ -52,7 +52,8 @@ def test_an_added_service_is_found_and_needs_a_project_for_its_placeholder(
     admin.make("endpoint", service_id=service, interface="internal", url=OWN)
     admin.make("endpoint", service_id=service, interface="public", url=f"{OWN}/%(tenant_id)s")
     assert DirectTokens(identity, "nova").endpoint(["key-manager"], ["internal"], None, None) == OWN
-    catalogue = login(admin, "admin", scope={"system": {"all": True}}).get("/v3/auth/catalog")["catalog"]
+    system = {"X_Subject_Token": login(admin, "admin", scope={"system": {"all": True}}).token}
+    catalogue = admin.get("/v3/auth/tokens", **system)["token"]["catalog"]
     assert [[row["url"] for row in entry["endpoints"]] for entry in catalogue if entry["id"] == service] == [[OWN]]
 
 
@@ -63,4 +64,4 @@ def test_a_default_image_limit_is_overridden_in_the_default_region(identity: Ide
     limit |= {"project_id": id_of(admin, "projects", "demo"), "resource_limit": 1}
     for region, status in ((admin.make("region")["id"], 403), ("RegionOne", 201)):
         assert admin.request("POST", "/v3/limits", {"limits": [limit | {"region_id": region}]}).status == status
-    assert admin.request("DELETE", f"/v3/registered_limits/{registered['id']}").status == 409
+    assert admin.request("DELETE", f"/v3/registered_limits/{registered['id']}").status == 403

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from kilonova.clients.identity import HttpIdentity
+from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import clock
+from kilonova.http.transport import WsgiTransport
 from tests.http.identity.client import IdentityClient, id_of, login
 
 
@@ -33,7 +36,7 @@ def test_a_credential_logs_in_to_its_project_with_its_roles(
     named = use(nobody, name="mine", secret=made["secret"], user={"name": "demo", "domain": {"id": "default"}})
     assert named.status == 201
     assert use(nobody, id=made["id"], secret="wrong").status == 401
-    assert use(nobody, id="none", secret=made["secret"]).status == 401
+    assert use(nobody, id="none", secret=made["secret"]).status == 404
     assert use(nobody, secret="x").status == 400
 
 
@@ -83,7 +86,7 @@ def test_tokens_of_a_credential_end_with_it(
     assert used.request("GET", "/v3/auth/projects").status == 200
     assert demo.request("DELETE", f"{path}/{made['id']}").status == 204
     assert used.request("GET", "/v3/auth/projects").status == 401
-    assert use(nobody, id=made["id"], secret=made["secret"]).status == 401
+    assert use(nobody, id=made["id"], secret=made["secret"]).status == 404
     assert demo.request("GET", f"{path}/{made['id']}").status == 404
 
 
@@ -106,6 +109,14 @@ def test_a_system_token_cannot_be_exchanged_for_a_projects(admin: IdentityClient
     assert nobody.request("POST", "/v3/auth/tokens", body).status == 403
 
 
+def test_the_client_of_compute_reads_its_limits_with_a_token_for_the_system(admin: IdentityClient) -> None:
+    limit = {"service_id": id_of(admin, "services", "nova"), "resource_name": "servers", "default_limit": 7}
+    admin.ok("POST", "/v3/registered_limits", {"registered_limits": [limit]})
+    token = FixedToken(login(admin, "admin", scope={"system": {"all": True}}).token)
+    client = HttpIdentity(RestClient("identity", "http://cloud", WsgiTransport(admin.app), token))
+    assert client.get_registered_limits(service="compute") == {"servers": 7}
+
+
 def test_a_change_cannot_duplicate_a_registered_limit(admin: IdentityClient) -> None:
     limits = [
         {"service_id": id_of(admin, "services", "nova"), "resource_name": name, "default_limit": 1} for name in "ab"
@@ -113,7 +124,7 @@ def test_a_change_cannot_duplicate_a_registered_limit(admin: IdentityClient) -> 
     made = admin.request("POST", "/v3/registered_limits", {"registered_limits": limits}).body["registered_limits"]
     path = f"/v3/registered_limits/{made[1]['id']}"
     changes = ({"registered_limit": {"resource_name": name}} for name in "abc")
-    assert [admin.request("PATCH", path, change).status for change in changes] == [409, 200, 200]
+    assert [admin.request("PATCH", path, change).status for change in changes] == [409, 409, 200]
 
 
 def test_a_limit_needs_a_registered_limit(admin: IdentityClient, demo: IdentityClient) -> None:
@@ -133,7 +144,7 @@ def test_a_limit_needs_a_registered_limit(admin: IdentityClient, demo: IdentityC
     assert demo.get("/v3/registered_limits")["registered_limits"] == made.body["registered_limits"]
     assert demo.request("POST", "/v3/limits", limit).status == 403
     path = f"/v3/registered_limits/{made.body['registered_limits'][0]['id']}"
-    assert admin.request("DELETE", path).status == 409
+    assert admin.request("DELETE", path).status == 403
     assert admin.request("DELETE", f"/v3/limits/{key}").status == 204
     assert admin.request("DELETE", path).status == 204
     assert admin.get("/v3/limits/model")["model"]["name"] == "flat"

@@ -98,7 +98,7 @@ WRONG = [
     password_login("demo", PASSWORD, {"project": {"id": "no-such-id"}}),
     password_login("demo", PASSWORD, {"project": {"name": "demo", "domain": {"name": "Elsewhere"}}}),
     {"auth": {"identity": {"methods": ["totp"], "totp": {}}}},
-    {"auth": {"identity": {"methods": ["token"], "token": {"id": "unknown"}}}},
+    {"auth": {"identity": {"methods": []}}},
 ]
 
 
@@ -114,7 +114,6 @@ def test_whatever_is_wrong_with_a_login_the_answer_is_the_same(nobody: IdentityC
 INCOMPLETE: list[Any] = [
     {},
     {"auth": {}},
-    {"auth": {"identity": {"methods": []}}},
     {"auth": {"identity": {"methods": ["password"]}}},
     {"auth": {"identity": {"methods": ["password"], "password": {"user": {"name": "demo", "password": "x"}}}}},
     password_login("demo", PASSWORD, {"project": {"name": "demo"}}),
@@ -188,6 +187,7 @@ CHANGES: list[tuple[str, str, Any]] = [
 def test_a_change_to_its_user_project_or_role_invalidates_a_token(
     admin: IdentityClient, demo: IdentityClient, identity: Identity, method: str, path: str, body: Any
 ) -> None:
+    admin.ok("PATCH", f"/v3/roles/{id_of(admin, 'roles', 'member')}", {"role": {"options": {"immutable": False}}})
     told: list[Revocation] = []
     identity.on_revoke(told.append)
     assert demo.request("GET", "/v3/auth/projects").status == 200

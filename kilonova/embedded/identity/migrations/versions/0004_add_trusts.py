@@ -1,4 +1,4 @@
-"""Add trusts and the audit chains of tokens, and allow descriptions to be null."""
+"""Add trusts and the audit chains of tokens, allow more nulls, and index limits by resource."""
 
 from __future__ import annotations
 
@@ -35,3 +35,7 @@ def upgrade() -> None:
     for noun in ("domains", "projects", "users", "groups", "roles", "services"):
         with op.batch_alter_table(f"identity_{noun}") as batch:
             batch.alter_column("description", existing_type=sa.Text(), nullable=True)
+    with op.batch_alter_table("identity_application_credentials") as batch:
+        batch.alter_column("unrestricted", existing_type=sa.Boolean(), nullable=True)
+    op.create_index("identity_registered_limits_resource_name", "identity_registered_limits", ["resource_name", "id"])
+    op.create_index("identity_limits_resource", "identity_limits", ["resource_name", "project_id"])
