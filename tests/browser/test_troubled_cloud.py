@@ -124,6 +124,7 @@ def test_an_administrator_sees_the_resources_of_all_projects_or_of_one(page: Pag
     expect(page.get_by_role("heading", name="Volumes of project demo")).to_be_visible()
     switch_project(page, "admin")
     expect(page.get_by_text("There are none.")).to_be_visible()
+    switch_project(page, "demo")
     expect(page.locator("td.name")).to_have_count(3)
 
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _BOOT_OPTIONS = ("image", "flavor", "network", "volume_type", "boot_timeout")
 _NO_FILE = "Name a deployment's file with --config-file. For a cloud of `kilonova up`, give only --state-dir"
-_WRONG_FILE = "Correct the file, or name another one with --config-file"
+_WRONG_FILE = "Correct that option or line, or name another file with --config-file"
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
