@@ -13,6 +13,8 @@ kilonova security group create web
 kilonova security group rule create --protocol tcp --dst-port 22 web
 kilonova port create --network private door
 kilonova volume create --size 1 data
+kilonova image create --volume data copy
+kilonova volume create --size 1 --image copy again
 kilonova server create --flavor m1.nano --image cirros-0.6.3-x86_64-disk --nic port-id=door --wait one
 kilonova server add security group one web
 kilonova server remove security group one default
