@@ -45,6 +45,7 @@ my_shared_fs_storage_ip = 127.0.0.1
 [simulated]
 migration_speed = 100000
 dirty_rate = 100000
+assume_guest_agent = true
 [manila]
 endpoint_override = http://127.0.0.1:{port}/v2
 """

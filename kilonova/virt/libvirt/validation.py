@@ -28,12 +28,18 @@ from kilonova.virt.libvirt.storage.prepared_disk import Drive
 _PORT: Final = Vif("port")
 
 
-def check(guest: GuestSpec) -> None:
-    """Raise GuestAborted or GuestFailed if no libvirt host would start the guest."""
-    support_matrix.check(guest, devices=False)
-    for disk in guest.disks:
-        volume_encryption.get_parameters(disk)
-    _check_hardware(msgspec.json.encode(_keep_hardware(guest)))
+class HardwareChecker:
+    """Checks guests, and remembers the combinations of flavor, image and disks that have passed."""
+
+    def __init__(self) -> None:
+        self._check_encoded = lru_cache(256)(_check_hardware)
+
+    def check(self, guest: GuestSpec) -> None:
+        """Raise GuestAborted or GuestFailed if no libvirt host would start the guest."""
+        support_matrix.check(guest, devices=False)
+        for disk in guest.disks:
+            volume_encryption.get_parameters(disk)
+        self._check_encoded(msgspec.json.encode(_keep_hardware(guest)))
 
 
 def check_rescue(guest: GuestSpec, image: Image, device: str | None, bus: str | None) -> None:
@@ -58,7 +64,6 @@ def _keep_hardware(guest: GuestSpec) -> GuestSpec:
     )
 
 
-@lru_cache(256)
 def _check_hardware(encoded: bytes) -> None:
     spec = msgspec.json.decode(encoded, type=GuestSpec)
     build_domain_xml(_choose_host(spec), Record.from_spec(spec), _plan_drives(spec))

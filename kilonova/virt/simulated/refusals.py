@@ -32,12 +32,12 @@ class Refusals:
     def __init__(self, sources: Sources | None, *, assume_agent: bool) -> None:
         describe = sources.describe if isinstance(sources, ImageDescriptions) else None
         self._describe = lru_cache(_CACHED_IMAGES)(describe) if describe else None  # an image's data never change
-        self._assume_agent = assume_agent
+        self._hardware, self._assume_agent = validation.HardwareChecker(), assume_agent
 
     def check_hardware(self, guest: GuestSpec) -> None:
         """Raise GuestAborted or GuestFailed if the guest's flavor, image properties or disks are refused."""
         if guest.strict:  # the servers of earlier releases have run with any values
-            validation.check(guest)
+            self._hardware.check(guest)
 
     def check_new(self, guest: GuestSpec) -> None:
         """Check a guest that gets its root disk from an image. Also raises ImageRefused."""
