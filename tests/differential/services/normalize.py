@@ -1,6 +1,7 @@
 """Removes from a case's exchanges what differs between two runs or two deployments."""
 
 import re
+from collections import Counter
 
 from tests.differential.normalize import sort
 
@@ -16,7 +17,11 @@ _MIN_NAMED = 8
 
 class _Normalizer:
     def __init__(self, service, names):
-        self._service, self._names = service, {value: name for value, name in names.items() if len(value) >= _MIN_NAMED}
+        self._service, self._names, seen = service, {}, Counter()
+        for value, name in names.items():
+            seen[name] += 1  # resources that are created between two compared exchanges have the same name
+            if len(value) >= _MIN_NAMED:
+                self._names[value] = name if seen[name] == 1 else f"{name}.{seen[name]}"
         self._named = re.compile("|".join(map(re.escape, sorted(self._names, key=len, reverse=True))))
         self._patterns = [(re.compile(pattern), new) for pattern, new in (*service.patterns, *_PATTERNS)]
 
