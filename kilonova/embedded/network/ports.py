@@ -300,7 +300,7 @@ def _change_mac(c: Connection, row: Row, changes: Row) -> None:
         raise errors.PortBound(id=row["id"])
     if derived := [fixed for fixed in row["fixed_ips"] if addresses.is_derived_from(fixed, row["mac_address"])]:
         outdated = {value for fixed in derived for value in fixed.values()}
-        requested: list[Row] = changes.get("fixed_ips", row["fixed_ips"])
+        requested = (row | changes)["fixed_ips"]
         changes["fixed_ips"] = [fixed for fixed in requested if outdated.isdisjoint(fixed.values())]
 
 
