@@ -18,6 +18,7 @@ from kilonova.embedded.network import (
     segments,
     sharing,
     subnet_checks,
+    subnet_neighbours,
     subnet_pools,
 )
 from kilonova.embedded.network.api_conventions import (
@@ -180,10 +181,8 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.PolicyNotAuthorized(action=f"making a subnet on network {network['id']}")
     if network["project_id"] != row["project_id"] and not caller.privileged:
         raise errors.PolicyNotAuthorized(action="making a subnet for another project")
-    neighbours = [
-        other for other in addresses.list_subnets(c, network["id"]) if other["ip_version"] == row["ip_version"]
-    ]
-    _choose_cidr(c, caller, row, neighbours)
+    neighbours = subnet_neighbours.take(c, caller, network)
+    _choose_cidr(c, caller, row, neighbours[row["ip_version"]].pool_ids)
     cidr = ipaddress.ip_network(row["cidr"])
     if row["gateway_ip"] == _NO_GATEWAY_GIVEN:
         is_first = cidr.version == 6 or cidr.num_addresses <= 2
@@ -192,22 +191,18 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
     else:
         subnet_checks.check(caller, row, row)
     subnet_checks.check_mtu(network, cidr.version)
-    for other in neighbours:
-        if cidr.overlaps(ipaddress.ip_network(other["cidr"])):
-            raise errors.InvalidInput(
-                reason=f"Requested subnet with cidr: {cidr} for network: {network['id']} overlaps with another subnet"
-            )
+    neighbours[cidr.version].add(row)
     if not row["allocation_pools"]:
         row["allocation_pools"] = addresses.build_default_pools(cidr, row["gateway_ip"])
     else:
         addresses.check_pools(cidr, row["allocation_pools"], row["gateway_ip"])
     SUBNET.insert(c, row)
-    store_revision(c, NETWORK, network, {})
+    subnet_neighbours.keep(caller, store_revision(c, NETWORK, network, {}), neighbours)
     if addresses.is_automatic(row):
         _add_automatic_addresses(c, caller, row)
 
 
-def _choose_cidr(c: Connection, caller: Caller, row: Row, neighbours: list[Row]) -> None:
+def _choose_cidr(c: Connection, caller: Caller, row: Row, pool_ids: set[str | None]) -> None:
     """Allocate a new subnet's CIDR from the pool that it requests; without a pool, the request must have a CIDR."""
     cidr, length = row["cidr"], row.get("prefixlen")
     if cidr is not None and length is not None:
@@ -219,7 +214,7 @@ def _choose_cidr(c: Connection, caller: Caller, row: Row, neighbours: list[Row])
     pool = subnet_pools.find_for_subnet(c, caller, row)
     if pool is None and cidr is None:
         raise errors.BadRequest("A subnet needs a cidr, a subnetpool_id or use_default_subnetpool.")
-    subnet_pools.check_affinity(c, pool, neighbours)
+    subnet_pools.check_affinity(c, pool, pool_ids)
     if pool is not None:
         row |= {"subnetpool_id": pool["id"], "cidr": subnet_pools.allocate(c, pool, row["project_id"], cidr, length)}
 

@@ -242,12 +242,12 @@ def find_for_subnet(c: Connection, caller: Caller, subnet: Row) -> Row | None:
     return pool
 
 
-def check_affinity(c: Connection, pool: Row | None, neighbours: Sequence[Row]) -> None:
-    """Raise an error unless a new subnet's pool fits its neighbours, the network's subnets of the same IP version.
+def check_affinity(c: Connection, pool: Row | None, pool_ids: set[str | None]) -> None:
+    """Raise an error unless a new subnet's pool fits those of the network's subnets of the same IP version.
 
     They must all come from no pool, from one pool, or from pools of one address scope.
     """
-    for other_id in {subnet["subnetpool_id"] for subnet in neighbours} - {pool and pool["id"]}:
+    for other_id in pool_ids - {pool and pool["id"]}:
         other = subnet_pools.get(c, other_id) if other_id else None
         if pool is None or other is None or other["address_scope_id"] is None:
             raise errors.NetworkSubnetPoolAffinityError

@@ -5,9 +5,11 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from kilonova.embedded.network import addresses
 from kilonova.embedded.network.app import NOT_SERVED
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.network.conftest import OTHER_PROJECT
@@ -235,3 +237,17 @@ def test_conflicts_have_the_words_that_clients_match(demo: Any) -> None:
     network = demo.make("port", network_id=demo.make("network")["id"])["network_id"]
     error = demo.call("DELETE", f"/networks/{network}")[1]["NeutronError"]
     assert "There are one or more ports still in use on the network" in error["message"]
+
+
+def test_the_subnets_of_one_request_must_not_overlap_and_are_read_once(demo: Any) -> None:
+    own = {"network_id": demo.make("network")["id"], "ip_version": 4}
+
+    def create(*cidrs: str) -> int:
+        return demo.status("POST", "/subnets", {"subnets": [own | {"cidr": cidr} for cidr in cidrs]})
+
+    for last in ("10.5.0.0/24", "10.5.0.128/25", "10.4.0.0/14"):
+        assert create("10.9.0.0/24", "10.5.0.0/24", "10.1.0.0/24", last) == 400
+    with mock.patch.object(addresses, "list_subnets", wraps=addresses.list_subnets) as read:
+        assert create("10.9.0.0/24", "10.5.0.0/24", "10.1.0.0/24", "10.5.1.0/24") == 201
+    assert read.call_count == 1
+    assert create("10.5.1.64/26") == 400
