@@ -12,6 +12,7 @@ from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.policy import get_caller_token
 from kilonova.embedded.identity.roles import ROLE, ROLE_REFERENCES, resolve_role_ids
 from kilonova.embedded.identity.tables import PROJECTS, ROLES, TRUSTS, USERS
+from kilonova.embedded.list_queries import count, match_columns
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, get_caller
 from kilonova.http.fields import Bool, Int, Str
@@ -19,6 +20,8 @@ from kilonova.sql.connection import Connection
 
 MAX_REDELEGATIONS = 3
 """How often a trust can be redelegated in a row; the default of Keystone's `[trust] max_redelegation_count`."""
+MAX_PER_TRUSTOR = 1000
+"""Keystone has no limit. This one bounds what a member can store; Heat needs one trust for each stack."""
 _PATH = "/v3/OS-TRUST/trusts"
 _PARTIES = ("trustor_user_id", "trustee_user_id")
 
@@ -73,6 +76,7 @@ def _create(req: Request) -> Row:
             _fetch(c, body["redelegated_trust_id"])
             raise TrustForbidden(reason="a trust is redelegated only with one of its tokens")
         _check_unique(c, row)
+        _make_room(c, row["trustor_user_id"])
         TRUSTS.insert(c, row)
         return _render(req, c, row)
 
@@ -136,6 +140,18 @@ def _redelegate(c: Connection, parent_id: str, body: Row, row: Row) -> None:
     row.update(
         redelegated_trust_id=parent_id, expires_at=expiry, redelegation_count=min(left, row["redelegation_count"])
     )
+
+
+def _make_room(c: Connection, trustor_id: str) -> None:
+    """At the limit, delete a trustor's expired and used-up trusts. Raises TrustForbidden if there are none."""
+    own = match_columns({"trustor_user_id": trustor_id})
+    if count(c, TRUSTS.table, own) < MAX_PER_TRUSTOR:
+        return
+    for trust in TRUSTS.find(c, {"trustor_user_id": trustor_id}):
+        if delegation.find_usable(c, trust["id"]) is None:
+            delegation.remove_trusts(c, {"id": trust["id"]})
+    if count(c, TRUSTS.table, own) >= MAX_PER_TRUSTOR:
+        raise TrustForbidden(reason=f"a user has at most {MAX_PER_TRUSTOR} trusts")
 
 
 def _check_unique(c: Connection, row: Row) -> None:

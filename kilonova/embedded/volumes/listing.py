@@ -138,7 +138,7 @@ def _parse_literal(text: str) -> Any:
         return None
     try:
         return ast.literal_eval(text)
-    except (ValueError, TypeError, SyntaxError, MemoryError, RecursionError):
+    except (ValueError, TypeError, SyntaxError, MemoryError, OverflowError, RecursionError):
         return None
 
 

@@ -34,7 +34,7 @@ class CpuLoad:
     def from_conf(cls, conf: Any) -> CpuLoad:
         """Read the load from the configuration. Raises HardwareInvalid."""
         for host, text in conf.simulated.host_cpu_load.items():
-            if not (text.isdecimal() and int(text) <= 100):
+            if not (text.isdecimal() and len(text) <= 3 and int(text) <= 100):
                 raise HardwareInvalid(option="host_cpu_load", value=f"{host}:{text}", why="a load is 0 to 100 percent")
         return read_settings(cls, conf, hosts={host: int(text) for host, text in conf.simulated.host_cpu_load.items()})
 

@@ -23,7 +23,9 @@ COMMANDS = (
     "pack", "unpack", "offer", "transfer", "land",
 )  # fmt: skip
 _ERRORS: dict[str, type[KilonovaError]] = {"": GuestFailed, "!": GuestAborted, "~": GuestUnharmed}
-_PATTERN = re.compile(r"(?P<command>[a-z]+)@(?P<first>\d+)(-(?P<last>\d+))?(:(?P<host>[\w.-]+))?(?P<error>[!~]?)")
+_PATTERN = re.compile(
+    r"(?P<command>[a-z]+)@(?P<first>\d{1,9})(-(?P<last>\d{1,9}))?(:(?P<host>[\w.-]+))?(?P<error>[!~]?)"
+)
 
 
 class FaultInvalid(Invalid):

@@ -98,7 +98,7 @@ def _parse_counts(option: str, texts: Iterable[str], kind: str, names: Collectio
     counts = []
     for text in texts:
         name, _, number = text.partition(":")
-        if name not in names or not re.fullmatch(r"[0-9]*", number):
+        if name not in names or not re.fullmatch(r"[0-9]{0,9}", number):
             why = f"expected {kind}:number, where {kind} is one of {', '.join(names)}"
             raise HardwareInvalid(option=option, value=text, why=why)
         counts.append((name, int(number or 1)))
@@ -122,7 +122,7 @@ def build_state(hardware: Hardware, vcpus: int, memory_mb: int, local_gb: int) -
 
 
 def _parse_pair(option: str, text: str) -> tuple[int, int]:
-    match = re.fullmatch(r"(\d+):(\d+)", text)
+    match = re.fullmatch(r"(\d{1,9}):(\d{1,9})", text)
     if match is None or not int(match[1]):
         raise HardwareInvalid(option=option, value=text, why="expected KiB:number")
     return int(match[1]), int(match[2])

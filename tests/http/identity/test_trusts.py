@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 
 from kilonova.core import clock
+from kilonova.embedded.identity import trusts
 from tests.http.identity.client import IdentityClient, id_of, login, password_login
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import PASSWORD
@@ -89,3 +90,13 @@ def test_a_snapshot_keeps_a_trust_and_a_reset_removes_it(tmp_path):
         assert admin.get(TRUSTS, **identity)["trusts"] == []
         admin.ok("POST", "/snapshots/trusting/restore", service="/lab")
         assert admin.status("POST", "/v3/auth/tokens", body, **identity) == 201
+
+
+def test_a_user_has_a_limited_number_of_usable_trusts(monkeypatch, fake_clock, demo, give):
+    monkeypatch.setattr(trusts, "MAX_PER_TRUSTOR", 2)
+    give(demo, "alt_demo")
+    give(demo, "alt_demo", expires_at=clock.iso_z(clock.utcnow() + timedelta(seconds=100)))
+    with pytest.raises(AssertionError, match="at most 2 trusts"):
+        give(demo, "alt_demo")
+    fake_clock.sleep(101)
+    give(demo, "alt_demo")

@@ -328,3 +328,10 @@ def test_a_copy_stays_in_the_zone_of_its_source(database: Any, demo: Any) -> Non
     source = demo.make(availability_zone="az1")["id"]
     assert demo.make(source_volid=source)["availability_zone"] == "az1"
     assert demo.call("POST", "/volumes", {"volume": {"source_volid": source, "availability_zone": "az2"}})[0] == 400
+
+
+@pytest.mark.parametrize(
+    "literal", ["{[]:1}", "{'a':1" + "0" * 400 + "+1j}", r"{'a':'\ud800'}"], ids=lambda text: text[:9]
+)
+def test_a_metadata_filter_that_is_no_map_of_texts_breaks_nothing(demo: Any, literal: str) -> None:
+    assert demo.call("GET", f"/volumes?metadata={quote(literal)}")[0] in (200, 400)
