@@ -79,6 +79,7 @@ class Writer:
             for name, value in (fixed | {"id": entry.id or row["id"]}).items():
                 if row[name] != value:
                     has = f"with the {name} {row[name]}" if row[name] is not None else f"without {name}"
+                    has = f"as {row['name']} in another project" if name == "project_id" else has
                     cause = f"the {resource.name.replace('_', ' ')} exists {has}: delete it, or use --fresh"
                     raise self.file.fail(entry, cause, name)
             self.update(resource, row, wanted)

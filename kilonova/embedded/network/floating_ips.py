@@ -47,7 +47,8 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     port = port_rules.build_service_port(network, FLOATING, row["id"], "", fixed_ips=_get_requested_ips(row))
     port_rules.add(c, network, port, versions=(4,))
     if not any("." in fixed["ip_address"] for fixed in port["fixed_ips"]):
-        raise errors.BadRequest(f"Network {network['id']} has no IPv4 subnet for a floating IP.")
+        place = f"subnet {row['subnet_id']}" if row.get("subnet_id") else f"network {network['id']}"
+        raise errors.BadRequest(f"The {place} has no IPv4 addresses for a floating IP.")
     row["own_port_id"], row["floating_ip_address"] = port["id"], port["fixed_ips"][0]["ip_address"]
     if row["port_id"] is None and row["fixed_ip_address"] is not None:
         raise errors.BadRequest("fixed_ip_address needs a port_id.")

@@ -92,7 +92,10 @@ def _connect_port(c: Connection, caller: Caller, router: Row, port_id: str) -> R
 def _check_subnets(c: Connection, router: Row, requested: list[Row]) -> None:
     for subnet in requested:
         if subnet["ipv6_address_mode"] and not subnet["ipv6_ra_mode"]:
-            raise errors.BadRequest(f"Subnet {subnet['id']} has no ipv6_ra_mode, so it expects an external router.")
+            raise errors.BadRequest(
+                f"The subnet {subnet['cidr']} expects an external router. "
+                f"To connect it to this one, create it with the ipv6_ra_mode {subnet['ipv6_address_mode']}."
+            )
     gateway = router["external_gateway_info"]
     check_overlap(c, router, requested, addresses.list_subnets(c, gateway["network_id"]) if gateway else [])
 

@@ -103,7 +103,7 @@ def _load_volume(c: Connection, req: Request, *, lock: bool = False) -> Row:
     """Return the request's volume. As with Cinder's default of `enable_force_upload`, `force` has no effect."""
     volume = fetch(c, get_caller(req), VOLUME, req.path["id"], lock=lock)
     if volume["status"] != "available":
-        raise InvalidStatus(what="volume", id=volume["id"], wanted="available", now=volume["status"])
+        raise InvalidStatus(what="volume", id=volume["id"], wanted="available, also with force", now=volume["status"])
     return volume
 
 

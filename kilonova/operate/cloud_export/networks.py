@@ -56,7 +56,9 @@ def list_networks(source: Source) -> list[Entry]:
             continue
         entry = source.identify("network", one) | _get_project(source, one, is_admins_by_default=external)
         entry |= {"external": True, **get_changed(one, is_default=None)} if external else {}
-        ranges = [_describe_subnet(source, subnet) for subnet in sorted(subnets[one["id"]], key=lambda s: s["cidr"])]
+        places = {key: place for place, key in enumerate(one.get("subnets", ()))}
+        ordered = sorted(subnets[one["id"]], key=lambda subnet: (places.get(subnet["id"], len(places)), subnet["cidr"]))
+        ranges = [_describe_subnet(source, subnet) for subnet in ordered]
         if len(ranges) < len(one.get("subnets", ())):
             source.omit("the hidden subnets", "network", one)
             ranges = ranges or ([{"cidr": str(next(hidden))}] if external else [])
