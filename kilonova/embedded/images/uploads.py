@@ -117,17 +117,18 @@ def store_image_data(
             if expected not in (None, stored.size):
                 raise Truncated(expected=expected, size=stored.size)
             virtual_size = None if status == STAGED else inspection.inspect_data(row, stored.part)
+            api.files.commit(image_id, stored)
+        except FileNotFoundError as error:  # a reset has removed the file, and closed the database
+            raise DeletedDuringUpload(id=image_id) from error
         except BaseException:
             api.files.discard(stored)
             raise
+    except DeletedDuringUpload:
+        raise
     except BaseException:
         with api.database.write() as connection:
             IMAGES.update(connection, {"id": image_id, "status": "saving"}, {"status": "queued", "size": None})
         raise
-    try:
-        api.files.commit(image_id, stored)
-    except FileNotFoundError as error:
-        raise DeletedDuringUpload(id=image_id) from error
     values = add_updated_at(
         {
             "status": status,

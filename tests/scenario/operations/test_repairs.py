@@ -78,7 +78,8 @@ def test_a_service_user_without_the_admin_role_costs_no_volume(here, monkeypatch
 
 def test_an_operator_has_a_lost_volume_detached(here, monkeypatch, capsys, cli):
     server, disk = server_with_volume(here)
-    assert here.admin.status("POST", f"/volumes/{disk}/action", {"os-force_delete": {}}, service=VOLUME) == 202
+    for action in ({"os-reset_status": {"attach_status": "detached"}}, {"os-force_delete": {}}):
+        assert here.admin.status("POST", f"/volumes/{disk}/action", action, service=VOLUME) == 202
     wait_until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
     assert cli(["reconcile", "volumes", "--apply-all"], code=1).out.startswith("not applied, because it is too new")
     run_twice(here, "volumes")
