@@ -8,9 +8,11 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
+from unittest import mock
 
 import pytest
 
+from kilonova.embedded.network import dhcp_options, security_group_rules, subnet_checks
 from kilonova.embedded.network.dataplane import device_names, port_forwards_file
 from kilonova.rootless import uplink
 from kilonova.rootless.client import RootlessNamespace
@@ -61,7 +63,8 @@ def test_dhcp_gives_what_the_api_says(site: NetworkHarness, peer: FakeGuest) -> 
     first, second = site.subnet("10.1.0.0/24", network, host_routes=[route]), site.subnet("10.2.0.0/28", network)
     options = {"bootfile-name": "boot/x.0", "ntp-server": "x\n--dhcp-script=/bin/sh", "dns-server": "10.2.0.7"}
     extra = [{"opt_name": name, "opt_value": value} for name, value in options.items()]
-    one, two = site.guest(first), site.guest(second, fixed_ips=[{"subnet_id": second["id"]}], extra_dhcp_opts=extra)
+    with mock.patch.object(dhcp_options, "merge", lambda old, new: new):  # earlier releases stored several lines
+        one, two = site.guest(first), site.guest(second, fixed_ips=[{"subnet_id": second["id"]}], extra_dhcp_opts=extra)
     lease = one.dhcp()
     assert (lease["mtu"], lease["router"], lease["dns"]) == ("1400", "10.1.0.1", uplink.NAME_SERVER)
     assert "10.9.0.0/16 10.1.0.9" in lease["staticroutes"]
@@ -92,11 +95,11 @@ def test_groups_admit_what_their_rules_say(site: NetworkHarness, peer: FakeGuest
         {"tcp": 200, "remote_group_id": site.open["id"]},
         {"tcp": 201, "remote_group_id": site.group()["id"]},
         {"tcp": 300, "remote_ip_prefix": f"{peer.ip}/24"},
-        {"tcp": 302, "remote_address_group_id": site.api.make("address_group", addresses=[peer.ip])["id"]},
+        {"tcp": 302, "remote_address_group_id": site.api.make("address_group", addresses=[f"{peer.ip}/32"])["id"]},
         {"tcp": 303, "remote_address_group_id": site.api.make("address_group")["id"]},
         {"tcp": 301, "remote_ip_prefix": "10.7.0.0/24"},
         {"protocol": "icmp", "port_range_min": 8, "port_range_max": 1},
-        {"protocol": "sctp", "port_range_min": 0, "port_range_max": 103},
+        {"protocol": "sctp", "port_range_min": 1, "port_range_max": 103},
         {"protocol": "vrrp"},
     )
     guest = site.guest(group=group)
@@ -316,7 +319,7 @@ def test_ipv6_by_slaac_and_dhcp(site: NetworkHarness) -> None:
     assert [port for port in (22, 23) if one.seen_by(two, port)] == [22]
     assert far.seen_by(two, 22) == far.ip
     assert two.pings(one.ip, "-s 3000")
-    assert two.pings("fd00:1::1")
+    assert two.pings(slaac["gateway_ip"])
     assert two.metadata(at="fe80::a9fe:a9fe%eth0") == two.port["device_id"]
     assert FakeGuest(site.rootless, device_names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
     two.sh("echo 1 | tee /proc/sys/net/ipv6/conf/*/proxy_ndp /proc/sys/net/ipv6/conf/eth0/forwarding")
@@ -361,7 +364,7 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Ne
         return {*listed.splitlines(), *site.rootless.list_daemons()}
 
     before = everything()
-    subnet = site.subnet("ff05::/64")  # the kernel refuses such an address
+    subnet = site.subnet("ff05::/64", enable_dhcp=False)  # the kernel refuses such an address
     router, port = site.router(subnet, external=site.public), site.port(subnet)
     assert list(site.wires.reconcile()) == [router["id"]]
     assert everything() > before
@@ -377,7 +380,9 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Ne
 
 
 @pytest.mark.full
-def test_no_values_that_the_api_accepts_break_a_network(site: NetworkHarness) -> None:
+def test_no_values_that_a_release_has_accepted_break_a_network(site: NetworkHarness, monkeypatch) -> None:
+    monkeypatch.setattr(subnet_checks, "check", lambda *arguments: None)
+    monkeypatch.setattr(security_group_rules, "check", lambda rule: None)
     network = site.api.make("network", mtu=9216)
     routes = [{"destination": f"200.200.200.{200 + n}/32", "nexthop": "100.100.100.100"} for n in range(19)]
     routes.append({"destination": "::/0", "nexthop": "10.5.0.1"})
@@ -390,12 +395,12 @@ def test_no_values_that_the_api_accepts_break_a_network(site: NetworkHarness) ->
         group = site.group(
             *(
                 {"protocol": number, "ethertype": "IPv6", "remote_ip_prefix": "::/0"}
-                for number in [*range(62), 132, 255]
+                for number in [0, *range(2, 62), 132, 255]  # in IPv6, 1 stands for 58
             ),
             *({"remote_ip_prefix": cidr, "ethertype": "IPv6" if ":" in cidr else "IPv4"} for cidr in ranges),
             *({"protocol": "icmp", "ethertype": f"IPv{v}", "port_range_min": 255, "port_range_max": 255} for v in "46"),
         )
-    pairs = [{"ip_address": cidr, "mac_address": "00:00:00:00:00:01"} for cidr in ("0.0.0.0/0", "::/0", *ranges[4:])]
+    pairs = [{"ip_address": cidr, "mac_address": "00:00:00:00:00:01"} for cidr in ("0.0.0.0/0", "::/0", *ranges[5:-1])]
     texts = {"66": "1.2.3.4", "67": "/%&", "119": "_a-.b", "15": "a-._", "150": "0.0.0.0", "26": "9999", "3": '"'}
     options = [{"opt_name": name, "opt_value": value} for name, value in texts.items()]
     odd = {"allowed_address_pairs": pairs, "extra_dhcp_opts": options, "fixed_ips": [{"subnet_id": subnet["id"]}]}

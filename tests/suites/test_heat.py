@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
-import signal
 import socket
 import subprocess
 import textwrap
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests import rabbitmq
@@ -66,7 +65,10 @@ def shell(cloud: CloudProcess, tmp_path: Path) -> Iterator[Shell]:
             wait_until(lambda: _is_listening(port) or services.poll() is not None, 180)
             yield Shell(tmp_path, guarded(HOME=tmp_path), cloud.run("env"))
         finally:
-            os.killpg(services.pid, signal.SIGKILL)
+            for child in psutil.Process(services.pid).children(recursive=True) if services.poll() is None else ():
+                with suppress(psutil.NoSuchProcess):
+                    child.kill()  # heat-engine leaves the process group
+            services.kill()
             services.wait()
             print((tmp_path / "heat.log").read_text()[-20_000:])
 
