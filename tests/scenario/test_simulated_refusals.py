@@ -142,6 +142,27 @@ def test_a_volume_needs_a_free_place_on_the_bus(cloud, demo):
     wait_for_status(demo, server, "ACTIVE")
 
 
+def test_a_paused_guest_gets_devices_and_keeps_them_until_it_continues(cloud, demo):
+    server, disk = boot_bare(demo, imageRef=image(demo), networks="auto"), volume(demo)
+    act(demo, server, "pause", until="PAUSED")
+    attach_volume(demo, server, disk)
+    path = f"/servers/{server['id']}"
+    (port,) = demo.get(f"{path}/os-interface")["interfaceAttachments"]
+
+    def detach_both():
+        for device in (f"os-volume_attachments/{disk}", f"os-interface/{port['port_id']}"):
+            demo.ok("DELETE", f"{path}/{device}", status=202)
+            cloud.settle()
+        volumes, ports = demo.get(f"{path}/os-volume_attachments"), demo.get(f"{path}/os-interface")
+        return len(volumes["volumeAttachments"]), len(ports["interfaceAttachments"])
+
+    assert detach_both() == (1, 1)
+    wait_for_volume_status(demo, disk, "in-use")
+    act(demo, server, "unpause", until="ACTIVE")
+    assert detach_both() == (0, 0)
+    wait_for_volume_status(demo, disk, "available")
+
+
 @pytest.mark.parametrize(("agent", "status", "images"), [("yes", 202, ["active"]), ("no", 409, [])])
 def test_a_new_password_and_a_frozen_snapshot_need_the_guest_agent(cloud, demo, agent, status, images):
     server = boot_bare(demo, imageRef=upload_image(demo, hw_qemu_guest_agent=agent, os_require_quiesce="yes"))

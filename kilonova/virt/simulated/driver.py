@@ -360,6 +360,7 @@ class SimulatedDriver:
             guest = self._get_guest(host, server)
             disks = tuple(disk for disk in guest.spec.disks if disk.volume_id != device.volume_id)
             spec = msgspec.structs.replace(guest.spec, disks=(*disks, device) if present else disks)
+            self._refusals.check_devices(guest, spec, attach=present)
             if present:
                 self._refusals.check_hardware(spec)
             self._store.update(replace(guest, spec=spec))
@@ -368,6 +369,7 @@ class SimulatedDriver:
             guest = self._get_guest(host, server)
             vifs = tuple(vif for vif in guest.spec.vifs if vif.id != device.id)
             spec = msgspec.structs.replace(guest.spec, vifs=(*vifs, device) if present else vifs)
+            self._refusals.check_devices(guest, spec, attach=present)
             self._store.update_ports(replace(guest, spec=spec))
 
     def grow(self, host: str, server: str, disk: Disk) -> None:

@@ -14,6 +14,7 @@ from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed, Sourc
 from kilonova.virt.image_stores import ImageDescription, ImageDescriptions
 from kilonova.virt.libvirt import validation
 from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.guest import hotplug
 from kilonova.virt.libvirt.storage import disk_layout
 from kilonova.virt.simulated.store import Guest
 
@@ -54,6 +55,11 @@ class Refusals:
         except (GuestAborted, GuestFailed) as error:
             raise GuestUnharmed(reason=error.details["reason"]) from error
         self._check_image(guest, image, disk_layout.get_rescue_limit(guest))
+
+    def check_devices(self, guest: Guest, changed: GuestSpec, *, attach: bool) -> None:
+        """Raise GuestUnharmed if the guest's power state allows no change of its devices to those of `changed`."""
+        if attach or changed != guest.spec:
+            hotplug.check_power_state(guest.power_state, attach=attach)
 
     def require_agent(self, guest: GuestSpec) -> None:
         """Raise GuestUnharmed unless the guest has a channel to a QEMU guest agent."""

@@ -13,11 +13,11 @@ from xml.etree import ElementTree as ET
 from msgspec.structs import replace
 
 from kilonova.bus.guest import Disk
-from kilonova.core import clock, states
+from kilonova.core import clock
 from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml import domain as domain_xml
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import domains, hotplug
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.network import bandwidth, interfaces
@@ -31,7 +31,7 @@ _DETACH_RETRY_INTERVAL: Final = (
 def attach(host: Hypervisor, server: str, device: Device) -> None:
     """Connect a volume or port to the host and attach it to the guest. Idempotent."""
     domain = domains.get(host, server)
-    _reject_power_states(domain, states.POWER_SUSPENDED)
+    hotplug.check_power_state(domains.get_power_state(domain), attach=True)
     try:
         with errors.translate(server, GuestUnharmed):
             _update_record(domain, device, present=True)
@@ -54,7 +54,7 @@ def detach(host: Hypervisor, server: str, device: Device, timeout: int) -> None:
     """
     domain, deadline = domains.get(host, server), clock.monotonic() + timeout
     if _find(domain, device) is not None:
-        _reject_power_states(domain, states.POWER_SUSPENDED, states.POWER_PAUSED)  # the detach would complete later
+        hotplug.check_power_state(domains.get_power_state(domain), attach=False)
     with errors.translate(server, GuestUnharmed):
         while (element := _find_live(domain, device)) is not None:
             _request_detach(domain, device, element)
@@ -62,11 +62,6 @@ def detach(host: Hypervisor, server: str, device: Device, timeout: int) -> None:
             if not released and clock.monotonic() >= deadline:
                 raise GuestUnharmed(reason=f"the guest has not released the device within {timeout} seconds")
     _clean_up(host, domain, device)
-
-
-def _reject_power_states(domain: Domain, *power_states: int) -> None:
-    if (now := domains.get_power_state(domain)) in power_states:
-        raise GuestUnharmed(reason=f"its devices cannot change while it is {states.POWER_NAMES[now].lower()}")
 
 
 def _connect(host: Hypervisor, domain: Domain, device: Device) -> str:
