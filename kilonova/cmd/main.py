@@ -13,7 +13,7 @@ import importlib
 import keyword
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from types import ModuleType
 from typing import Any, NamedTuple, NoReturn
 
@@ -110,7 +110,17 @@ _SYNONYMS = {
 class _Parser(argparse.ArgumentParser):
     """A parser that itself refuses unknown arguments, so that the error shows the usage of the subcommand."""
 
+    _commands: Collection[str] = ()
+
+    def add_subparsers(self, **options: Any) -> Any:
+        action = super().add_subparsers(**options)
+        self._commands = action.choices
+        return action
+
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        first = args[0] if args else ""
+        if first.startswith("--") and first[2:] in self._commands and first not in self._option_string_actions:
+            self.error(f"{first} is not an option. Did you mean `{self.prog} {first[2:]}`?")
         parsed, unknown = super().parse_known_args(args, namespace)
         if unknown and "_ARGCOMPLETE" not in os.environ:
             self.error(f"unrecognized arguments: {' '.join(unknown)}")

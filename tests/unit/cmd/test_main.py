@@ -69,6 +69,8 @@ def test_an_empty_name_is_a_usage_error(capsys, command):
         ("host drain a b", "host drain [-h]", "kilonova host drain: error: unrecognized arguments: b"),
         ("rebalance status --spread", "rebalance [-h]", "not allowed with"),
         ("rebalance", "rebalance [-h]", "is required"),
+        ("ha --status", "ha [-h]", "Did you mean `kilonova ha status`?"),
+        ("host --drain a", "host [-h]", "Did you mean `kilonova host drain`?"),
         ("doctor --state-dir a --boot", "doctor [-h]", "--state-dir cannot be used with"),
     ],
 )
