@@ -130,8 +130,16 @@ def _format_operation(op: AnyOp) -> Row:
         *_format_name_and_versions(op),
         format_versioned(op.ok, str),
         format_versioned(op.errors, lambda errors: ", ".join(map(str, errors))),
-        f"`{op.policy}`" if op.policy else ("" if op.auth else "open to everybody"),
+        _format_rule(op),
     )
+
+
+def _format_rule(op: AnyOp) -> str:
+    if op.policy:
+        return f"`{op.policy}`"
+    if op.also:
+        return f"depending on the request: {', '.join(f'`{rule}`' for rule in op.also)}"
+    return "" if op.auth else "open to everybody"
 
 
 def _format_name_and_versions(op: AnyOp) -> tuple[str, str]:
