@@ -13,8 +13,8 @@ from kilonova.embedded.network import errors, quotas, security_group_rules, shar
 from kilonova.embedded.network.address_groups import ADDRESS_GROUP
 from kilonova.embedded.network.api_conventions import (
     CONVENTIONS,
-    NAMED,
     STANDARD,
+    TAGS,
     Request,
     is_internal,
     require_owner,
@@ -241,7 +241,9 @@ RULE = Resource(
 GROUP = sharing.make_shareable("security_group", Resource(
     "security_group", "security_groups", groups, errors.SecurityGroupNotFound, CONVENTIONS,
     (
-        *NAMED,
+        *STANDARD,
+        Attribute("name", TEXT, ""),  # unlike other names, it may have any spaces
+        TAGS,
         Attribute("stateful", FLAG, True),
         Attribute("shared", default=False, column=""),
         Attribute("security_group_rules", column="", get=_render_rules),

@@ -237,3 +237,21 @@ def case_filters(run):
 
 def case_sort_keys(run):
     _try_attributes(run, "id=" + UNKNOWN + "&sort_key={}&sort_dir=asc")
+
+
+def case_names(run):
+    (admin,) = users(run, "admin")
+    own = {"project_id": run.project}
+    network = admin.unrecorded.make("network", **own)
+    kinds = {
+        "subnet": {"network_id": network.id, "ip_version": 4, "cidr": "10.1.0.0/24", "enable_dhcp": False},
+        "port": {"network_id": admin.unrecorded.make("network", **own).id},
+        "router": {},
+        "security_group": {},
+        "address_group": {},
+        "address_scope": {"ip_version": 4},
+        "subnetpool": {"prefixes": ["10.2.0.0/16"]},
+        "policy": {},
+    }
+    for kind, fields in kinds.items():
+        admin.probe(kind, *each("name", " a ", "a\tb", "a  b", ""), **own, **fields)
