@@ -152,3 +152,14 @@ def test_only_an_administrator_connects_a_network_to_the_machine(
         assert (
             member.call("POST", "/rbac-policies", {"rbac_policy": policy | {"target_tenant": "0c" * 16}})[0] == status
         )
+
+
+@pytest.mark.parametrize(
+    ("domains", "served"),
+    [("Ab--c.test,A-", ["ab--c.test,a-"]), (",".join(a + b for a in "abc" for b in "abcdefghijklmnopqrstuv"), [])],
+)
+def test_dnsmasq_gets_no_search_list_with_which_it_would_exit(domains, served):
+    port = Mock(id=str(uuid.uuid4()), addresses=(), dhcp_options=(("domain-search", domains),))
+    subnet = Mock(prefix=ipaddress.ip_network("10.0.0.0/24"), name_servers=(), routes=())
+    command = dhcp.build_command(Mock(subnets=[subnet], ports=[port]))
+    assert [word.partition("domain-search,")[2] for word in command if "domain-search" in word] == served

@@ -56,7 +56,7 @@ _EXTRA_OPTIONS: Final = (
     (42, "ntp-server", _ADDRESSES),
     (66, "tftp-server", _TEXT),
     (67, "bootfile-name", _TEXT),
-    (119, "domain-search", rf"(?=.{{,200}}$){_DOMAIN}(,{_DOMAIN})*"),
+    (119, "domain-search", rf"(?=.{{,200}}$){_DOMAIN}(,{_DOMAIN}){{0,53}}"),  # these fit into 255 bytes
     (150, "tftp-server-address", _ADDRESSES),
 )
 """The supported `extra_dhcp_opts` and their value patterns. An invalid value could stop a shared network's dnsmasq."""
@@ -125,6 +125,8 @@ def _build_port_args(port: Port, served: list[Subnet]) -> Iterator[str]:
     for number, name, pattern in _EXTRA_OPTIONS:
         key = name if name in options else str(number)
         value = options.get(key, "").replace(", ", ",")
+        if name == "domain-search":  # dnsmasq passes names with capitals to libidn2, and exits if that refuses one
+            value = value.lower()
         if re.fullmatch(pattern, value, re.ASCII):
             del options[key]
             yield f"--dhcp-option=tag:{port.id},option:{name},{value}"
