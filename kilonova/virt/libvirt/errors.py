@@ -17,7 +17,8 @@ LOG = logging.getLogger(__name__)
 
 _PATH_OR_ADDRESS: Final = re.compile(
     r"""(?<=')/[^']*(?=') | (?<=")/[^"]*(?=")   # a quoted path, which may have spaces
-    | [\w+]+://[^\s'"]+ | (?<![\w/])/[^\s'":,]+ # a URI, a path
+    | (?<![\w+])[\w+]+://[^\s'"]+               # a URI; searching within words would take quadratic time
+    | (?<![\w/])/[^\s'":,]+                     # a path
     | \b\d{1,3}(\.\d{1,3}){3}\b""",
     re.VERBOSE,
 )

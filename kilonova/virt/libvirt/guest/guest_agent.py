@@ -31,6 +31,8 @@ def set_password(host: Hypervisor, server: str, password: str) -> None:
     domain = domains.get(host, server)
     image = domains.read_record(domain).spec.image.properties
     user = image.get("os_admin_user") or ("Administrator" if get_value(image, "os_type") == "windows" else "root")
+    if "\0" in user:  # the binding would raise ValueError
+        raise GuestUnharmed(reason="its image's property os_admin_user has a null character")
     with _use_agent(domain):
         domain.setUserPassword(user, password)
 

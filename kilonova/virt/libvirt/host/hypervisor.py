@@ -29,7 +29,7 @@ _COMMAND_SECONDS: Final = 120
 
 def run_locally(argv: Sequence[str]) -> str:
     """Run a program in the agent's own namespaces and return its output. Raises OSError and SubprocessError."""
-    return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=_COMMAND_SECONDS).stdout
+    return subprocess.run(argv, capture_output=True, errors="replace", check=True, timeout=_COMMAND_SECONDS).stdout
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)

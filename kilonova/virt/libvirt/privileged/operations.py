@@ -53,7 +53,9 @@ def run(scope: Scope, argv: Sequence[str]) -> tuple[int, str, str]:
     if not allowed:
         raise PermissionError(errno.EPERM, f"the privileged helper does not run this {argv[0]} command")
     try:
-        done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=_COMMAND_SECONDS, umask=0o022)
+        done = subprocess.run(
+            argv, capture_output=True, errors="replace", check=False, timeout=_COMMAND_SECONDS, umask=0o022
+        )
     except subprocess.TimeoutExpired:
         raise TimeoutError(errno.ETIMEDOUT, f"{argv[0]} has not ended") from None
     return done.returncode, done.stdout, done.stderr

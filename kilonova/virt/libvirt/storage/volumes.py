@@ -159,7 +159,10 @@ def _connect_rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
 
 def _mount_nfs(host: Hypervisor, server: str, disk: Disk) -> Drive:
     data, configured = disk.connection_data, host.settings.nfs_mount_options
-    options = [*(("-o", configured) if configured else ()), *shlex.split(data.get("options") or "")]
+    try:
+        options = [*(("-o", configured) if configured else ()), *shlex.split(data.get("options") or "")]
+    except ValueError as error:
+        raise OSError(f"Cinder's mount options for the NFS export cannot be read: {str(error).lower()}") from None
     point = shared_connections.mount(
         host, _get_nfs_reference(host, server, disk), data["export"], "-t", "nfs", *options
     )
