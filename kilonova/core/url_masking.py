@@ -7,12 +7,14 @@ from typing import Final
 
 MASK: Final = "****"
 
-_USER = re.compile(r"(://[^:/@]*):[^@]*@")
+_USER = re.compile(r"(://[^:/]*):[^@]*@(?:[^?]*@)?")  # also with an @ that should have been percent-encoded
 _QUERY = re.compile(r"([?&](?:password|passwd|sslpassword)=)[^&]*", re.IGNORECASE)
 
 
 def mask_database_url(url: str) -> str:
     """Return a database URL with its password masked, in the user part or in the query."""
+    if "://" not in url and "@" in url:  # it is malformed, so the password may begin anywhere
+        url = f"{MASK}@{url.rpartition('@')[2]}"
     return _QUERY.sub(rf"\1{MASK}", _USER.sub(rf"\1:{MASK}@", url))
 
 

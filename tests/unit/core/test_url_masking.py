@@ -15,6 +15,9 @@ from kilonova.core.url_masking import mask_database_url, mask_transport_url
         ("postgresql://db/nova?user=nova&password=secret&x=1", "postgresql://db/nova?user=nova&password=****&x=1"),
         ("postgresql://nova@db/nova", "postgresql://nova@db/nova"),
         ("postgresql://:secret@db/nova", "postgresql://:****@db/nova"),
+        ("mysql://nova:p@ss@db/nova?x=a@b", "mysql://nova:****@db/nova?x=a@b"),
+        ("mysql://nova@site:secret@db/nova", "mysql://nova@site:****@db/nova"),
+        ("mysql:/nova:secret@db/nova", "****@db/nova"),
         ("not an address", "not an address"),
     ],
 )
