@@ -5,6 +5,10 @@
 
 from __future__ import annotations
 
+import configparser
+import re
+import ssl
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -20,6 +24,12 @@ _DRIVERS: Final = {
 _PACKAGES: Final = {"postgresql": "psycopg[binary]", "mysql": "PyMySQL", "mariadb": "PyMySQL"}
 """The packages of the default drivers."""
 _PREPARE: Final = "prepare_threshold"
+_UNENCODABLE: Final = re.compile("[\0\ud800-\udfff]")
+_OPTION_ERRORS: Final = (
+    ValueError, TypeError, AttributeError, OverflowError, RuntimeError, configparser.Error, ssl.SSLError,
+    FileNotFoundError, IsADirectoryError, PermissionError,
+)  # fmt: skip
+"""What SQLAlchemy and the drivers raise for a host name or an option of a URL, or for a file that an option names."""
 
 
 class DatabaseUrlInvalid(Invalid):
@@ -37,9 +47,21 @@ def parse(text: str) -> URL:
     if kind not in _DRIVERS:
         known = ", ".join(_DRIVERS)
         raise DatabaseUrlInvalid(address=mask_database_url(text), reason=f"{kind} is none of {known}")
-    if not url.database and kind != "sqlite":
-        raise DatabaseUrlInvalid(address=mask_database_url(text), reason="it names no database")
+    if mistake := _find_mistake(text, url):
+        raise DatabaseUrlInvalid(address=mask_database_url(text), reason=mistake)
     return url if "+" in url.drivername else url.set(drivername=_DRIVERS[kind])
+
+
+def _find_mistake(text: str, url: URL) -> str | None:
+    if _UNENCODABLE.search(text) or "%00" in text:
+        return "it has a null character, or is not UTF-8"
+    if url.drivername.count("+") > 1:
+        return "it names more than one driver"
+    if "@" in (url.host or ""):  # the driver's errors would show the rest of the password as the host's name
+        return "an @ in its password must be written as %40"
+    if not 0 <= (url.port or 0) <= 65535:
+        return "its port is not between 0 and 65535"
+    return "it names no database" if not url.database and url.get_backend_name() != "sqlite" else None
 
 
 def create_engine(url: URL, **options: Any) -> sa.Engine:
@@ -53,11 +75,37 @@ def create_engine(url: URL, **options: Any) -> sa.Engine:
         remedy = f"; `pip install '{_PACKAGES[kind]}'` installs the default one" if kind in _PACKAGES else ""
         reason = f"the driver {error.name} is not installed{remedy}"
         raise DatabaseUrlInvalid(address=mask_password(url), reason=reason) from error
-    except sa.exc.ArgumentError as error:
-        raise DatabaseUrlInvalid(address=mask_password(url), reason=" ".join(str(error).split()).rstrip(".")) from error
+    except (sa.exc.ArgumentError, ValueError, TypeError) as error:
+        reason = _format_reason(error)
+        reason = reason if isinstance(error, sa.exc.ArgumentError) else f"one of its options is invalid: {reason}"
+        raise DatabaseUrlInvalid(address=mask_password(url), reason=reason) from error
+    dialect: Any = engine.dialect
+    dialect.connect = partial(_connect, dialect.connect, dialect.loaded_dbapi)
     if url.get_driver_name() == "psycopg":
         sa.event.listen(engine, "connect", partial(_require_encoding, url), insert=True)
     return engine
+
+
+def _connect(connect: Callable[..., Any], dbapi: Any, /, *arguments: Any, **options: Any) -> Any:
+    """Open a connection. Raises the driver's InterfaceError if the driver cannot use the URL.
+
+    Drivers read most options only now. The database then counts as unreachable, as it does with a wrong password.
+    """
+    try:
+        return connect(*arguments, **options)
+    except (*_OPTION_ERRORS, dbapi.ProgrammingError) as error:
+        raise dbapi.InterfaceError(f"the driver cannot use the address: {_format_reason(error)}") from None
+
+
+def _format_reason(error: Exception) -> str:
+    """Return a library's error as one line. Some errors quote a part of the password, and get another text."""
+    if isinstance(error, UnicodeEncodeError):
+        return f"it has a character that {error.encoding} lacks"
+    if isinstance(error, configparser.Error):
+        return "its read_default_file is malformed"
+    if isinstance(error, AttributeError) and error.name == "encoding":  # PyMySQL does not check the name
+        return "its charset is unknown"
+    return " ".join(str(error).split()).rstrip(".")
 
 
 def _require_encoding(url: URL, connection: Any, _record: Any) -> None:
@@ -79,7 +127,7 @@ def _parse_prepare_threshold(url: URL) -> int | None:
     text = str(url.query[_PREPARE])
     if text.lower() == "none":
         return None
-    if not (text.isascii() and text.isdigit()):
+    if not re.fullmatch("[0-9]{1,18}", text):
         raise DatabaseUrlInvalid(address=mask_password(url), reason=f"{_PREPARE} is neither a number nor none")
     return int(text)
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import socket
+
 import pytest
 
+from kilonova.sql import connectivity
 from kilonova.sql.engine import Database
 from kilonova.sql.urls import DatabaseUrlInvalid, derive_url, parse
 from tests.deploy.temporary_databases import databases
@@ -31,6 +34,16 @@ def test_the_driver_need_not_be_named(text: str, driver: str) -> None:
         ("mysql://u:secret@h:port/d", "form"),
         ("oracle://u:secret@h/d", "none of"),
         ("postgresql://u:secret@h", "names no database"),
+        ("mysql:/u:secret@h/d", "form"),
+        ("mysql://u:p@secret@h/d", "%40"),
+        ("mysql://u:secret@h:99999999999999999999/d", "its port"),
+        ("mysql+a+b://u:secret@h/d", "more than one driver"),
+        ("mysql://u:secret@h/d?connect_timeout=x", "options is invalid"),
+        ("mysql://u:secret@h/d?read_timeout=1&read_timeout=2", "options is invalid"),
+        pytest.param("postgresql://u:secret@h/d?prepare_threshold=" + "9" * 5000, "neither", id="long number"),
+        ("sqlite:///a.db?timeout=x", "options is invalid"),
+        ("sqlite:///a%00.db", "null character"),
+        ("sqlite:///a\udcff.db", "not UTF-8"),
         ("postgresql+magic://u:secret@h/d", "plugin|driver"),
         ("mysql+aiomagic://u:secret@h/d", "plugin|driver"),
     ],
@@ -38,6 +51,31 @@ def test_the_driver_need_not_be_named(text: str, driver: str) -> None:
 def test_what_is_no_address_of_ours_is_refused_without_its_password(text: str, words: str) -> None:
     with pytest.raises(DatabaseUrlInvalid, match=words) as refused:
         Database(text)
+    assert "secret" not in refused.value.text
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("mysql://u:secret@{here}/d?sslmode=require", "sslmode"),
+        ("mysql://u:secret@{here}/d?charset=utf9", "charset is unknown"),
+        ("mysql://u:secret@{here}/d?compress=1", "not supported"),
+        ("mysql://u:secret@{here}/d?ssl_ca={file}.missing", "No such file"),
+        ("mysql://u:secret@{here}/d?ssl_ca={file}", "certificate"),
+        ("mysql://u:secret@{here}/d?read_default_file={file}", "malformed"),
+        ("mysql://u:secret€@{here}/d", "latin-1 lacks"),
+        ("postgresql://u:secret@{here}/d?charset=utf8", "charset"),
+    ],
+)
+@pytest.mark.integration
+def test_an_option_that_the_driver_refuses_when_it_connects_is_named(text, words, tmp_path):
+    (file := tmp_path / "my.cnf").write_text("password = secret\n")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        database = Database(text.format(here=f"127.0.0.1:{closed.getsockname()[1]}", file=file))
+        with pytest.raises(connectivity.DatabaseUnreachable, match=f"cannot use the address.*{words}") as refused:
+            connectivity.wait(database)
+        database.dispose()
     assert "secret" not in refused.value.text
 
 
