@@ -123,22 +123,36 @@ def check_options(options: cfg.ConfigOpts, groups: Groups) -> None:
             except (ValueError, cfg.Error) as error:
                 text = " ".join(str(error).split())
                 raise ConfigError(f"[{group or 'DEFAULT'}] {option.name} cannot be used: {text}") from None
-    try:
-        url = messaging.TransportURL.parse(options)
-        usable = url.transport == "rabbit"
-    except (messaging.InvalidTransportURL, ValueError):
-        usable = False
-    if not usable:  # the message omits the URL because it contains a password
-        raise ConfigError(
-            "transport_url cannot be used: it is to look like rabbit://user:password@host:5672/vhost,"
-            " with commas between several user:password@host:port"
-        )
+    _check_url(options)
     rabbit = options.oslo_messaging_rabbit
     if rabbit.rabbit_stream_fanout and not (rabbit.rabbit_transient_quorum_queue and rabbit.rabbit_qos_prefetch_count):
         raise ConfigError(
             "[oslo_messaging_rabbit] rabbit_stream_fanout wants rabbit_transient_quorum_queue = true"
             " and a rabbit_qos_prefetch_count above 0"
         )
+
+
+def _check_url(options: cfg.ConfigOpts) -> None:
+    """Raise ConfigError if the transport URL is invalid. The message has no part of it, which may be a password."""
+    try:
+        url = messaging.TransportURL.parse(options)
+        for host in url.hosts:
+            (host.hostname or "").encode("idna")  # as sockets do
+        usable = url.transport == "rabbit" and all(0 <= (host.port or 0) <= 65535 for host in url.hosts)
+    except (messaging.InvalidTransportURL, ValueError):
+        usable = False
+    if not usable:
+        raise ConfigError(
+            "transport_url cannot be used: it is to look like rabbit://user:password@host:5672/vhost,"
+            " with commas between several user:password@host:port"
+        )
+    try:
+        library_shortcuts.check_query(options, url)
+    except (ValueError, cfg.Error):
+        raise ConfigError(
+            "transport_url cannot be used: after its ? it may only have options of [oslo_messaging_rabbit],"
+            " with valid values"
+        ) from None
 
 
 def _list_missing_durability_options(rabbit: Any) -> list[str]:

@@ -1,6 +1,7 @@
-"""Another poll interval and executor for oslo.messaging, and checks of its consumers. The wire format is unchanged.
+"""Another poll interval and executor for oslo.messaging, and checks of its consumers and URLs.
 
-They use private parts of the library, which `tests/unit/test_private_library_apis.py` checks.
+They use private parts of the library, which `tests/unit/test_private_library_apis.py` checks. The wire format is
+unchanged.
 """
 
 from __future__ import annotations
@@ -65,3 +66,8 @@ def send_to_self(transport: Any, timeout: float, retry: int | None) -> None:
         waiter.waiters.get(key, timeout)
     finally:
         waiter.unlisten(key)
+
+
+def check_query(options: Any, url: Any) -> None:
+    """Parse the query of a transport URL as the driver does when it is created. Raises ValueError and `cfg.Error`."""
+    common.ConfigOptsProxy(options, url, "oslo_messaging_rabbit")

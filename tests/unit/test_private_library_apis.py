@@ -28,6 +28,7 @@ PARTS = (
     ("oslo_messaging._drivers.impl_rabbit:Connection", "declare_fanout_consumer", "bus/transient_queues.py"),
     ("oslo_messaging._drivers.impl_rabbit:Connection", "ensure _set_current_channel", "bus/node_failover.py"),
     ("oslo_messaging._drivers.amqpdriver:AMQPDriverBase", "_get_reply_q", "bus/library_shortcuts.py"),
+    ("oslo_messaging._drivers.common:ConfigOptsProxy", "_validate_query", "bus/library_shortcuts.py"),
     ("oslo_policy._checks", "_check registered_checks get_extensions TrueCheck FalseCheck", "http/policy.py"),
     ("oslo_policy._checks", "AndCheck OrCheck NotCheck RuleCheck RoleCheck GenericCheck", "http/policy.py"),
     ("oslo_policy._parser", "parse_rule", "http/policy_files.py"),

@@ -102,6 +102,18 @@ def test_a_url_that_is_no_rabbitmqs_is_refused_without_its_password(tmp_path: Pa
     assert "hidden" not in str(caught.value)
 
 
+@pytest.mark.parametrize("rest", ["a..b/", "h:99999999999999999999/", "h:-1/", "h/?hidden=1", "h/?ssl=hidden"])
+def test_a_host_port_or_query_that_the_libraries_cannot_parse_is_refused(tmp_path, rest):
+    with pytest.raises(ConfigError, match="transport_url cannot be used") as caught:
+        options(tmp_path, url=f"rabbit://u:hidden@{rest}")
+    assert "hidden" not in str(caught.value)
+
+
+def test_a_url_may_have_the_drivers_options_and_several_kinds_of_hosts(tmp_path):
+    url = "rabbit://u:p@[::1]:5671,u:p@my_host./v?ssl=1&heartbeat_rate=3&amqp_durable_queues=true"
+    assert options(tmp_path, url=url).transport_url == url
+
+
 @pytest.mark.parametrize(
     ("text", "words"),
     [
