@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 import msgspec
 
-from kilonova.core.numa.cpus import list_cpus, to_mask
+from kilonova.core.numa.cpus import MAX_CPUS, list_cpus, to_mask
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.pci.requests import PciRequest
-from kilonova.takeover.rows import Row
+from kilonova.takeover.rows import Row, check_types
 from kilonova.takeover.versioned_objects import wrap
+
+
+def mask_from_nova(numbers: Collection[int]) -> int:
+    """Convert a set of CPUs. Raises ValueError for a number whose mask might fill the memory."""
+    if any(number >= MAX_CPUS for number in numbers):
+        raise ValueError("a CPU's number is too high")
+    return to_mask(numbers)
 
 
 def topology_from_nova(fields: Row, *, on_host: bool) -> GuestTopology:
@@ -18,19 +26,21 @@ def topology_from_nova(fields: Row, *, on_host: bool) -> GuestTopology:
     cells, first = fields["cells"], fields["cells"][0]
     policy: Any = first.get("cpu_policy") or ("dedicated" if first.get("cpu_pinning_raw") else "shared")
     converted = tuple(_cell_from_nova(number, cell, policy, on_host) for number, cell in enumerate(cells))
-    return GuestTopology(converted, policy, first.get("cpu_thread_policy"), fields.get("emulator_threads_policy"))
+    threads, emulator = first.get("cpu_thread_policy"), fields.get("emulator_threads_policy")
+    return check_types(GuestTopology(converted, policy, threads, emulator))
 
 
 def _cell_from_nova(number: int, cell: Row, policy: str, on_host: bool) -> GuestCell:
-    shared, dedicated = to_mask(cell["cpuset"]), to_mask(cell.get("pcpuset") or ())
+    shared, dedicated = mask_from_nova(cell["cpuset"]), mask_from_nova(cell.get("pcpuset") or ())
     if policy == "dedicated":  # before Victoria, all CPUs were in `cpuset`
         shared, dedicated = 0, shared | dedicated
     if not on_host:
         return GuestCell(number, shared, dedicated, cell["memory"], cell.get("pagesize"))
     pinning = sorted((int(guest), int(host)) for guest, host in (cell.get("cpu_pinning_raw") or {}).items())
+    mask_from_nova([cell["id"], *(cpu for pair in pinning for cpu in pair)])  # these become masks later
     threads, cpus = (cell.get("cpu_topology") or {}).get("threads") or 1, list_cpus(shared | dedicated)
     cores = [to_mask(cpus[start : start + threads]) for start in range(0, len(cpus), threads)] if threads > 1 else []
-    emulator = to_mask(cell.get("cpuset_reserved") or ())
+    emulator = mask_from_nova(cell.get("cpuset_reserved") or ())
     size = cell.get("pagesize")
     return GuestCell(
         number, shared, dedicated, cell["memory"], size, cell["id"], tuple(pinning), emulator, tuple(cores)

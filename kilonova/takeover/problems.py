@@ -21,7 +21,7 @@ class RowDamaged(ValueError):
     """A row cannot be converted. The text names the table and the column, and never a value: it may be a secret."""
 
 
-CONVERSION_ERRORS: Final = (ValueError, LookupError, TypeError, AttributeError)
+CONVERSION_ERRORS: Final = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
 """What parsing a malformed document raises."""
 
 

@@ -11,7 +11,7 @@ from kilonova.core.numa import cpus
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, ImageSpec, RequestSpec
 from kilonova.takeover import hardware
-from kilonova.takeover.rows import Row
+from kilonova.takeover.rows import INTEGERS, Row, check_types
 from kilonova.takeover.versioned_objects import wrap
 
 _LISTS: Final = ("img_block_device_mapping", "img_mappings", "hw_numa_cpus", "hw_numa_mem", "traits_required")
@@ -23,8 +23,11 @@ def _convert(fields: Row, kind: type[Any]) -> Any:
 
 
 def flavor_from_nova(fields: Row) -> FlavorSpec:
-    """Convert a Flavor. Raises msgspec.ValidationError."""
+    """Convert a Flavor. Raises ValueError."""
     flavor: FlavorSpec = _convert({"id": 0, "root_gb": 0} | fields, FlavorSpec)
+    sizes = (flavor.id, flavor.vcpus, flavor.memory_mb, flavor.root_gb, flavor.ephemeral_gb, flavor.swap)
+    if any(size not in INTEGERS for size in sizes):
+        raise ValueError("a number of the flavor is out of range")
     return flavor
 
 
@@ -38,7 +41,7 @@ def from_nova(fields: Row, instance: Row, *, is_bfv: bool) -> RequestSpec:
     """Convert the RequestSpec of a server. Raises msgspec.ValidationError."""
     hints, group = fields.get("scheduler_hints") or {}, fields.get("instance_group")
     requests = (fields.get("pci_requests") or {}).get("requests") or ()
-    return RequestSpec(
+    spec = RequestSpec(
         project_id=fields.get("project_id") or instance["project_id"],
         user_id=fields.get("user_id") or instance["user_id"],
         flavor=flavor_from_nova(fields["flavor"]),
@@ -50,6 +53,7 @@ def from_nova(fields: Row, instance: Row, *, is_bfv: bool) -> RequestSpec:
         group=_group_from_nova(group, hints) if group else None,
         pci_requests=tuple(map(hardware.pci_request_from_nova, requests)),
     )
+    return check_types(spec)
 
 
 def _group_from_nova(group: Row, hints: Row) -> GroupSpec:
@@ -64,7 +68,7 @@ def _image_from_nova(fields: Row) -> ImageSpec:
     properties |= {f"{_TRAIT}{name}": "required" for name in parsed.get("traits_required", ())}
     properties |= {f"hw_numa_mem.{n}": str(size) for n, size in enumerate(parsed.get("hw_numa_mem", ()))}
     for number, numbers in enumerate(parsed.get("hw_numa_cpus", ())):
-        properties[f"hw_numa_cpus.{number}"] = cpus.format_mask(cpus.to_mask(numbers))
+        properties[f"hw_numa_cpus.{number}"] = cpus.format_mask(hardware.mask_from_nova(numbers))
     image: ImageSpec = _convert(fields | {"properties": properties}, ImageSpec)
     return image
 

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
+import msgspec
 import sqlalchemy as sa
 
 from kilonova.sql.connection import Connection
@@ -15,7 +16,12 @@ from kilonova.takeover.problems import CONVERSION_ERRORS, RowDamaged
 
 Row = dict[str, Any]
 
+T = TypeVar("T")
+
 EPOCH = datetime(1970, 1, 1)
+INTEGERS: Final = range(-(2**31), 2**31)
+"""The values of an INTEGER column."""
+_BIG_INTEGERS: Final = range(-(2**63), 2**63)
 
 
 class _Column(NamedTuple):
@@ -24,6 +30,7 @@ class _Column(NamedTuple):
     length: int | None
     nullable: bool
     default: Any
+    integers: range
 
 
 @cache
@@ -35,6 +42,7 @@ def _describe(table: sa.Table) -> tuple[_Column, ...]:
             getattr(column.type, "length", None),
             bool(column.nullable),
             EPOCH if column.name == "created_at" else _get_scalar_default(column),
+            _BIG_INTEGERS if isinstance(column.type, sa.BigInteger) else INTEGERS,
         )
         for column in table.columns
     )
@@ -50,7 +58,7 @@ def fit(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
     Raises RowDamaged for a value that one of the supported databases would refuse or cut.
     """
     fitted = {}
-    for name, kind, length, nullable, default in _describe(table):
+    for name, kind, length, nullable, default, integers in _describe(table):
         value = values[name] if name in values else row.get(name)
         if value is None:
             if not nullable and (value := default) is None:
@@ -63,6 +71,8 @@ def fit(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
             value = bool(value)
         elif not isinstance(value, float | int if kind is float else kind):
             raise RowDamaged(f"{table.name}.{name} is not a valid {kind.__name__}")
+        elif kind is int and value not in integers:
+            raise RowDamaged(f"{table.name}.{name} is out of range")
         fitted[name] = value
     return fitted
 
@@ -76,6 +86,12 @@ def parsing(column: str) -> Iterator[None]:
         raise
     except CONVERSION_ERRORS as error:
         raise RowDamaged(f"{column} cannot be read ({type(error).__name__})") from error
+
+
+def check_types(value: T) -> T:
+    """Return a struct that was built from a document. Raises ValueError unless its fields have the declared types."""
+    msgspec.convert(msgspec.to_builtins(value), type(value))
+    return value
 
 
 def insert(connection: Connection, table: sa.Table, rows: list[Row]) -> None:

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from kilonova.sql import external_database
 from kilonova.sql.urls import mask_password
 from kilonova.takeover import known_tables, releases
+from kilonova.takeover.problems import REPAIR, TakeoverRefused
 from kilonova.takeover.rows import Row
 
 PAGE_SIZE: Final = 500
@@ -32,11 +33,17 @@ class Snapshot:
         return mask_password(self.connection.engine.url)
 
     def query(self, statement: sa.Select[Any]) -> list[Row]:
-        """Return the rows of a statement."""
+        """Return the rows of a statement. Raises TakeoverRefused if a value cannot be read."""
         with external_database.translate_errors(self.connection.engine.url):
             result = self.connection.execute(statement)
             names = [str(name) for name in result.keys()]  # noqa: SIM118  # it is no dictionary
-            return [dict(zip(names, row, strict=True)) for row in result.all()]
+            try:
+                rows = result.all()
+            except (ValueError, TypeError):  # SQLite lets a column hold anything, and SQLAlchemy parses it
+                tables = ", ".join(table.description for table in statement.get_final_froms())
+                reason = f"The table {tables} in {self.name} has a malformed date or document. {REPAIR}"
+                raise TakeoverRefused(reason=reason) from None
+            return [dict(zip(names, row, strict=True)) for row in rows]
 
     def read(self, name: str, column: str | None = None, values: Collection[Any] = ()) -> list[Row]:
         """Return a table's rows in the order of its primary key: all, or those with one of `values` in a column."""

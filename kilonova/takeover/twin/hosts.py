@@ -12,7 +12,6 @@ import sqlalchemy as sa
 
 from kilonova.conf.twin import TwinHost
 from kilonova.core import clock, json
-from kilonova.core.numa.cpus import to_mask
 from kilonova.core.numa.serialization import dump_host
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
 from kilonova.core.pci.devices import DeviceSpecInvalid, PciDevice, parse_specs
@@ -20,8 +19,9 @@ from kilonova.db import cell_schema
 from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
 from kilonova.sql.engine import Database
 from kilonova.takeover import versioned_objects
+from kilonova.takeover.hardware import mask_from_nova
 from kilonova.takeover.problems import Report, RowDamaged
-from kilonova.takeover.rows import Row, group_by, parsing
+from kilonova.takeover.rows import EPOCH, Row, check_types, group_by, parsing
 from kilonova.takeover.source import NovaCell
 from kilonova.takeover.twin.providers import CopiedPlacement
 
@@ -90,7 +90,7 @@ class CellHosts:
 
     def _find_silent(self, down_time: float) -> dict[str, datetime]:
         """Return the last heartbeat of each host that is down. The cell's newest stands for the present of a dump."""
-        seen = [(row, row["last_seen_up"] or row["created_at"] or datetime(1970, 1, 1)) for row in self._services]
+        seen = [(row, _get_last_heartbeat(row)) for row in self._services]
         now = max((moment for _, moment in seen), default=clock.utcnow())
         return {
             row["host"]: moment
@@ -103,7 +103,7 @@ class CellHosts:
             self._report.warnings.append(f"Host {node['host']} has no provider in Placement, so it takes no servers.")
         with parsing("compute_nodes.numa_topology"):
             fields = versioned_objects.load(node["numa_topology"])
-            topology = fields and dump_host(HostTopology(tuple(map(_convert_numa_cell, fields["cells"]))))
+            topology = fields and dump_host(check_types(HostTopology(tuple(map(_convert_numa_cell, fields["cells"])))))
         rows = self._devices.get(node["id"], [])
         with parsing("pci_devices"):
             devices, specs = [_convert_device(row) for row in rows], self._build_specs(node, rows)
@@ -163,14 +163,19 @@ class CellHosts:
         return tags | {name: extra[name] for name in _DEVICE_TAGS if name in extra}
 
 
+def _get_last_heartbeat(service: Row) -> datetime:
+    moment = service["last_seen_up"] or service["created_at"]
+    return moment if isinstance(moment, datetime) else EPOCH  # PyMySQL returns the date 0000-00-00 as text
+
+
 def _convert_numa_cell(cell: Row) -> HostCell:
     networks = cell.get("network_metadata") or {}
     return HostCell(
         int(cell["id"]),
-        to_mask(cell["cpuset"]),
-        to_mask(cell.get("pcpuset") or ()),
+        mask_from_nova(cell["cpuset"]),
+        mask_from_nova(cell.get("pcpuset") or ()),
         int(cell["memory"]),
-        siblings=tuple(sorted(map(to_mask, cell.get("siblings") or ()))),
+        siblings=tuple(sorted(map(mask_from_nova, cell.get("siblings") or ()))),
         pages=tuple(Pages(row["size_kb"], row["total"], 0, row.get("reserved", 0)) for row in cell["mempages"]),
         socket=cell.get("socket"),
         physnets=tuple(sorted(networks.get("physnets") or ())),

@@ -114,3 +114,35 @@ def test_a_twin_needs_a_temporary_directory(nova, tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
     words = ("--from-nova", nova.file, *nova.cell_options, "--state-dir", tmp_path / "twin", "--port", 0)
     assert "The twin cannot be written" in run("up", *words, code=1)
+
+
+def _describe_cell(**fields):
+    return json.dumps({"cells": [{"id": 0, "cpuset": [0], "memory": 1} | fields]})
+
+
+EXTREMES = [
+    ("instance_extra.keypairs", "'" + "[" * 600 + "]" * 600 + "'"),
+    ("instance_extra.flavor", f"""json_set(flavor, '$.cur."nova_object.data".vcpus', {2**40})"""),
+    ("instance_extra.numa_topology", f"'{_describe_cell(cpuset=[2**62])}'"),
+    ("instance_extra.numa_topology", f"'{_describe_cell(cpu_pinning_raw={'0': 2**62})}'"),
+    ("instance_extra.numa_topology", f"'{_describe_cell(memory='much')}'"),
+    ("request_specs.spec", """json_set(spec, '$."nova_object.data".num_instances', 'many')"""),
+    ("block_device_mapping.boot_index", f"{2**40}"),
+]
+
+
+def test_huge_numbers_deep_nesting_and_wrong_types_are_named_as_damage(nova):
+    servers = nova.sql("nova", "SELECT uuid FROM instances WHERE deleted = 0 AND host IS NOT NULL")[: len(EXTREMES)]
+    for (name, value), (server,) in zip(EXTREMES, servers, strict=True):
+        table, column = name.split(".")
+        statement = f"UPDATE {table} SET {column} = {value} WHERE instance_uuid = :id"
+        nova.sql("nova_api" if table == "request_specs" else "nova", statement, id=server)
+    lines = describe(nova.check(code=1)).splitlines()
+    for (name, _), (server,) in zip(EXTREMES, servers, strict=True):
+        assert any(server in line and name in line for line in lines), (name, lines)
+
+
+def test_the_table_with_a_malformed_date_is_named(nova):
+    nova.sql("nova", "UPDATE instances SET launched_at = '0000-00-00 00:00:00'")
+    words = ("--config-file", nova.file, *nova.cell_options, "--dry-run")
+    assert "The table instances in" in run("import", "nova", *words, code=1)
