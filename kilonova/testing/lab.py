@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field
+from http.client import InvalidURL
 from typing import TYPE_CHECKING, Any, Final
 from urllib.error import HTTPError
 from urllib.parse import urlsplit
@@ -90,8 +91,10 @@ class Lab:
         for name in options.keys() - {"hosts", "seed", "cloud_file"}:
             raise LabError(f"A cloud has no option {name!r}. Its options are hosts, seed and cloud_file.")
         if (path := options.pop("cloud_file", None)) is not None:
+            if not isinstance(path, str | os.PathLike) or "\0" in str(path):
+                raise LabError(f"cloud_file must be a path, not {path!r}.")
             try:
-                options["cloud_file"] = {"name": str(path), "text": text_files.read_text(path)}
+                options["cloud_file"] = {"name": str(path), "text": text_files.read_text(os.fspath(path))}
             except text_files.FileInvalid as error:
                 raise LabError(str(error)) from None
         cloud = self.call("POST", "/clouds", {"cloud": options})["cloud"]
@@ -134,12 +137,21 @@ class Lab:
 
 
 def _send(method: str, url: str, body: Any, headers: dict[str, str]) -> tuple[Any, Any]:
-    """Send a JSON request; return the response's headers and parsed body. Raises LabError on an error status."""
-    data = None if body is None else json.dumps(body).encode()
+    """Send a JSON request; return the response's headers and parsed body. Raises LabError."""
+    try:
+        data = None if body is None else json.dumps(body).encode()
+    except (TypeError, ValueError) as error:
+        raise LabError(f"The arguments of {method} {url} cannot be sent as JSON: {error}") from None
     request = Request(url, data, headers | {"Content-Type": "application/json"}, method=method)
     try:
         with _WITHOUT_PROXY.open(request, timeout=_TIMEOUT) as response:
-            return response.headers, json.loads(response.read() or "null")
+            received, content = response.headers, response.read()
     except HTTPError as error:
         with error:
             raise LabError(f"{method} {url} has failed with status {error.code}: {error.read().decode()}") from None
+    except (InvalidURL, UnicodeEncodeError):
+        raise LabError(f"{url!r} is not a valid URL. A path begins with a slash, and is percent-encoded.") from None
+    try:
+        return received, json.loads(content or "null")
+    except ValueError:
+        raise LabError(f"The response to {method} {url} is not JSON.") from None
