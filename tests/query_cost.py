@@ -1,7 +1,8 @@
-"""Measures how many rows SQL statements read, on each kind of database."""
+"""Measures how many rows SQL statements read, on each kind of database, and how many calls code makes."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -23,7 +24,30 @@ def analyse(database: Database, *tables: str) -> None:
             connection.execute(sa.text(f"{words.get(database.dialect, 'ANALYZE TABLE')} {table}"))
 
 
-def _steps(connection: sa.Connection, run: Callable[[], Any]) -> int:
+def count_calls(run: Callable[[], Any]) -> int:
+    """Return the number of calls of functions, also built-in ones, that `run` makes in this thread."""
+    calls, before = 0, sys.getprofile()
+
+    def count(frame: Any, event: str, argument: Any) -> None:
+        nonlocal calls
+        calls += event in ("call", "c_call")
+
+    sys.setprofile(count)
+    try:
+        run()
+    finally:
+        sys.setprofile(before)
+    return calls
+
+
+def count_sqlite_steps(database: Database, run: Callable[[], Any]) -> int:
+    """Return the steps of SQLite's virtual machine, in hundreds, for the reads that `run` makes in this thread."""
+    with database.read() as connection:
+        driver = connection.driver
+    return _steps(driver, run)
+
+
+def _steps(driver: Any, run: Callable[[], Any]) -> int:
     """SQLite: steps of its virtual machine, in hundreds. Each row takes several."""
     steps = 0
 
@@ -32,7 +56,6 @@ def _steps(connection: sa.Connection, run: Callable[[], Any]) -> int:
         steps += 1
         return 0
 
-    driver: Any = connection.connection.driver_connection
     driver.set_progress_handler(count, 100)
     run()
     driver.set_progress_handler(None, 0)
@@ -76,8 +99,9 @@ class ReadMeter:
             (plan,) = self._connection.exec_driver_sql(f"EXPLAIN (ANALYZE, FORMAT JSON) {text}").scalar_one()
             cost = _taken(plan["Plan"])
         else:
-            measure = _steps if self.dialect.name == "sqlite" else _handed_out
-            cost = measure(self._connection, lambda: self._connection.execute(filled).all())
+            driver = self._connection.connection.driver_connection
+            measure, source = (_steps, driver) if self.dialect.name == "sqlite" else (_handed_out, self._connection)
+            cost = measure(source, lambda: self._connection.execute(filled).all())
         self.cost += cost
         self.texts.append(f"{cost}: {text}")
         return Result(list(self._connection.execute(filled)), 0, None)

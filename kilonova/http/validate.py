@@ -6,7 +6,8 @@ final decision and writes the message: Nova uses it too, and clients know its me
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from functools import cache
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -83,8 +84,33 @@ class Validator:
             checker = jsonschema.FormatChecker(formats=())
             for format_name in set(_iter_formats(self.schema)):
                 checker.checkers[format_name] = (_skip_non_strings(string_formats.get_validator(format_name)), ())
-            self._words = jsonschema.Draft4Validator(self.schema, format_checker=checker)
+            self._words = _build_validator_class()(self.schema, format_checker=checker)
         return self._words
+
+
+@cache
+def _build_validator_class() -> Any:
+    """Return the Python validator's class with a linear `uniqueItems`: its own compares unsortable items in pairs."""
+    import jsonschema
+
+    def check_unique(validator: Any, unique: bool, value: Any, schema: Schema) -> Iterator[jsonschema.ValidationError]:
+        if unique and isinstance(value, list) and len(set(map(_to_key, value))) < len(value):
+            yield jsonschema.ValidationError(f"{value!r} has non-unique elements")
+
+    extend: Callable[..., Any] = jsonschema.validators.extend
+    return extend(jsonschema.Draft4Validator, {"uniqueItems": check_unique})
+
+
+def _to_key(value: Any) -> Hashable:
+    """Return a key that equal JSON values share: 1 equals 1.0, but not true.
+
+    Numbers become text, because a client could choose many with the same hash.
+    """
+    if isinstance(value, dict):
+        return frozenset((name, _to_key(item)) for name, item in value.items())
+    if isinstance(value, list):
+        return tuple(map(_to_key, value))
+    return repr(int(value) if isinstance(value, float) and value.is_integer() else value)
 
 
 def _get_message(error: jsonschema.ValidationError) -> str:

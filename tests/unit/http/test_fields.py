@@ -291,3 +291,16 @@ def test_an_open_query_hands_on_what_it_does_not_know_except_where_strict() -> N
     assert read({"_x": ["1"]}, "2.10", open_query) == {"_x": ["1"]}
     with pytest.raises(QueryInvalid):
         read({"x": ["1"]}, "2.10", open_query)
+
+
+@pytest.mark.parametrize(
+    ("items", "unique"),
+    [
+        ([1, 1.0], False), ([0, -0.0], False), ([{"a": 1, "b": [2]}, "x", {"b": [2.0], "a": 1}], False),
+        ([1, True, "1", 1.5, [1], [True], {"1": 1}], True), ([0, False, None, "None", "", [], {}], True),
+        ([[1, 2], [2, 1], {"a": 1}, [["a", 1]]], True),
+    ],
+)  # fmt: skip
+def test_items_are_unique_if_they_differ_as_json_values(items: list[Any], unique: bool) -> None:
+    errors = BodyReader(f.Arr(f.Any_, unique=True), None).validator._get_python_validator().iter_errors(items)
+    assert [error.message for error in errors] == ([] if unique else [f"{items!r} has non-unique elements"])
