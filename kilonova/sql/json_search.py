@@ -18,12 +18,22 @@ class array_contains(FunctionElement[bool]):
     name, type, inherit_cache = "array_contains", sa.Boolean(), True
 
 
-class object_contains(FunctionElement[bool]):
-    """The SQL condition `object_contains(column, key, text)`: a JSON object maps the key to the text."""
+class array_contains_all(FunctionElement[bool]):
+    """The SQL condition `array_contains_all(column, wanted)`: a JSON array has all strings of the JSON `wanted`."""
 
-    name, type, inherit_cache = "object_contains", sa.Boolean(), True
+    name, type, inherit_cache = "array_contains_all", sa.Boolean(), True
 
 
+class object_contains_all(FunctionElement[bool]):
+    """The SQL condition `object_contains_all(column, wanted)`: a JSON object has all entries of the JSON `wanted`.
+
+    Unlike a condition for each entry, it reads the document once. `wanted` has at least one entry, and only strings.
+    """
+
+    name, type, inherit_cache = "object_contains_all", sa.Boolean(), True
+
+
+_JSONB_CONTAINS = "(CAST({} AS jsonb) @> CAST({} AS jsonb))"
 _FORMS = {
     (array_contains, "sqlite"): "EXISTS (SELECT 1 FROM json_each({}) AS item WHERE item.value = {})",
     (
@@ -31,9 +41,18 @@ _FORMS = {
         "postgresql",
     ): "EXISTS (SELECT 1 FROM json_array_elements_text({}) AS item(value) WHERE value = {})",
     (array_contains, "mysql"): "JSON_CONTAINS({}, JSON_QUOTE({}))",
-    (object_contains, "sqlite"): "EXISTS (SELECT 1 FROM json_each({}) AS item WHERE item.key = {} AND item.value = {})",
-    (object_contains, "postgresql"): "({} ->> {}) = {}",
-    (object_contains, "mysql"): "JSON_CONTAINS({}, JSON_OBJECT({}, {}))",
+    (array_contains_all, "sqlite"): (
+        "((SELECT count(DISTINCT value) FROM json_each({0}) WHERE value IN (SELECT value FROM json_each({1})))"
+        " = (SELECT count(DISTINCT value) FROM json_each({1})))"
+    ),
+    (array_contains_all, "postgresql"): _JSONB_CONTAINS,
+    (array_contains_all, "mysql"): "JSON_CONTAINS({}, {})",
+    (object_contains_all, "sqlite"): (
+        "((SELECT count(*) FROM json_each({0}) WHERE (key, value) IN (SELECT key, value FROM json_each({1})))"
+        " = (SELECT count(*) FROM json_each({1})))"
+    ),
+    (object_contains_all, "postgresql"): _JSONB_CONTAINS,
+    (object_contains_all, "mysql"): "JSON_CONTAINS({}, {})",
 }
 
 

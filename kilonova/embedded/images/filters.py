@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from datetime import timedelta
 
-from kilonova.core import clock
+from kilonova.core import clock, json
 from kilonova.core.errors import Invalid
 from kilonova.embedded.images.search import Condition
 
@@ -33,15 +33,19 @@ def parse_conditions(query: Query) -> tuple[Condition, ...]:
     Hidden images are excluded unless the query has `os_hidden=true`. Raises BadQuery or TooManyFilters.
     """
     parsed = [_parse_flag("os_hidden", query.get("os_hidden", ["false"])[-1].lower())]
-    parsed += [
-        _FILTERS.get(name, _parse_property)(name, text)
-        for name, values in query.items()
-        if name not in _NOT_FILTERS
-        for text in (values if name == "tag" else values[-1:])
-    ]
+    tags, properties = [text.strip() for text in query.get("tag", ())], {}
+    for name, texts in query.items():
+        if name in _FILTERS:
+            parsed.append(_FILTERS[name](name, texts[-1]))
+        elif name != "tag" and name not in _NOT_FILTERS:
+            properties[name] = _check_property(name, texts[-1])
     values = sum(len(condition.operands[0]) for condition in parsed if condition.compare == "in")
-    if len(parsed) > _MAX_CONDITIONS or values > _MAX_VALUES:
+    if len(parsed) + len(tags) + len(properties) > _MAX_CONDITIONS or values > _MAX_VALUES:
         raise TooManyFilters
+    if tags:
+        parsed.append(Condition("tags", "holds_items", (json.dump_str(tags),)))
+    if properties:
+        parsed.append(Condition("properties", "holds_entries", (json.dump_str(properties),)))
     return tuple(parsed)
 
 
@@ -49,14 +53,10 @@ def _parse_exact(name: str, text: str) -> Condition:
     return Condition(name, "eq", (text,))
 
 
-def _parse_property(name: str, text: str) -> Condition:
+def _check_property(name: str, text: str) -> str:
     if name.endswith(("_min", "_max")) or (name == "changes-since" and text):  # Glance reserves these
         raise BadQuery(name=name, value=text)
-    return Condition("properties", "holds_entry", (name, text))
-
-
-def _parse_tag(name: str, text: str) -> Condition:
-    return Condition("tags", "holds", (text.strip(),))
+    return text
 
 
 def _parse_flag(name: str, text: str) -> Condition:
@@ -121,9 +121,9 @@ _TIMES: dict[str, tuple[str, tuple[int, ...]]] = {
 }  # fmt: skip
 _NUMBERS = ("size", "virtual_size", "min_disk", "min_ram")
 _FILTERS: dict[str, Callable[[str, str], Condition]] = {
-    "tag": _parse_tag, "protected": _parse_flag, "created_at": _parse_time, "updated_at": _parse_time,
+    "protected": _parse_flag, "created_at": _parse_time, "updated_at": _parse_time,
     **dict.fromkeys(("id", "name", "status", "container_format", "disk_format"), _parse_text),
     **dict.fromkeys(("owner", "checksum", "os_hash_algo", "os_hash_value"), _parse_exact),
     **{name + suffix: _parse_number for name in _NUMBERS for suffix in ("", "_min", "_max")},
 }  # fmt: skip
-"""The parser of each filter; any other parameter filters on a custom image property."""
+"""The parser of each filter; any other parameter but `tag` filters on a custom image property."""

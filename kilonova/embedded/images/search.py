@@ -20,7 +20,7 @@ from kilonova.embedded.database_access import Row
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
 from kilonova.sql import paging
 from kilonova.sql.connection import Connection
-from kilonova.sql.json_search import array_contains, object_contains
+from kilonova.sql.json_search import array_contains_all, object_contains_all
 
 _images, _members = IMAGES.table, MEMBERS.table
 _project = sa.bindparam("project", type_=sa.String)
@@ -32,8 +32,8 @@ _COMPARISONS: dict[str, Callable[..., Any]] = {
     "in": lambda column, values: column.in_(values),
     "within": lambda column, start, end: sa.and_(column >= start, column < end),
     "outside": lambda column, start, end: sa.or_(column < start, column >= end),
-    "holds": array_contains,
-    "holds_entry": object_contains,
+    "holds_items": array_contains_all,
+    "holds_entries": object_contains_all,
 }
 
 

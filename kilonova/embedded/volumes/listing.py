@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl, urlencode
 
 import sqlalchemy as sa
 
-from kilonova.core import clock
+from kilonova.core import clock, json
 from kilonova.embedded.database_access import BadFilter, MarkerNotFound, Row
 from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, condition, match_columns
 from kilonova.embedded.resource import lists
@@ -24,7 +24,7 @@ from kilonova.embedded.resource.definition import Caller, Conventions, Page, Res
 from kilonova.embedded.volumes.api_conventions import MAX_ENTRIES, Request, parse_body, parse_flag, parse_query_flag
 from kilonova.embedded.volumes.errors import InvalidInput
 from kilonova.http.fields import Query
-from kilonova.sql.json_search import object_contains
+from kilonova.sql.json_search import object_contains_all
 from kilonova.sql.paging import Keys
 
 Filter = Callable[[Sequence[str]], Conditions]
@@ -153,14 +153,9 @@ def parse_entries(text: str) -> dict[str, str] | None:
 
 def match_entries(column: sa.Column[Any], entries: Mapping[str, str] | None) -> Conditions:
     """Return the conditions that a column with a map has all of the entries."""
-    if entries is None:
-        return NOTHING
-    values = {
-        f"{column.name}_{part}_{index}": text
-        for index, entry in enumerate(entries.items())
-        for part, text in zip(("key", "entry"), entry, strict=True)
-    }
-    return Conditions(tuple(_has_entry(column, index) for index in range(len(entries))), values)
+    if not entries:
+        return NOTHING if entries is None else EVERYTHING
+    return Conditions((_has_entries(column),), {f"{column.name}_entries": json.dump_str(entries)})
 
 
 def build_entries_filter(column: sa.Column[Any]) -> Filter:
@@ -168,10 +163,9 @@ def build_entries_filter(column: sa.Column[Any]) -> Filter:
     return lambda texts: match_entries(column, parse_entries(texts[-1]))
 
 
-@lru_cache(4 * MAX_ENTRIES)
-def _has_entry(column: sa.Column[Any], index: int) -> Term:
-    key, value = (sa.bindparam(f"{column.name}_{part}_{index}", type_=sa.String) for part in ("key", "entry"))
-    return Term("test", object_contains(column, key, value))
+@lru_cache
+def _has_entries(column: sa.Column[Any]) -> Term:
+    return Term("test", object_contains_all(column, sa.bindparam(f"{column.name}_entries", type_=sa.String)))
 
 
 def build_time_filter(column: sa.Column[Any]) -> Filter:

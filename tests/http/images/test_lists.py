@@ -103,6 +103,14 @@ def test_a_page_reads_no_more_for_a_long_list_than_for_a_short_one(database: Dat
     assert cost(database, demo, f"?limit=20&marker={marker}") <= short * 1.5 + 5
 
 
+@pytest.mark.parametrize("parameter", ["tag=t{}", "p{}=v"])
+def test_many_filters_read_the_tags_and_properties_once(database: Database, demo: ImageClient, parameter: str) -> None:
+    add(database, Random(1), "pdemo", 10, tags=[f"t{n}" for n in range(128)], **{f"p{n}": "v" for n in range(128)})
+    one, many = ("?" + "&".join(parameter.format(127 - n) for n in range(size)) for size in (1, 48))
+    assert len(demo.names(many)) == 10
+    assert cost(database, demo, many) < 2 * cost(database, demo, one)
+
+
 # -- answers -------------------------------------------------------------------------------------------------------
 
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
+from kilonova.core.json import dump_str
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
-from kilonova.sql.json_search import array_contains, object_contains
+from kilonova.sql.json_search import array_contains, array_contains_all, object_contains_all
 from kilonova.sql.types import Json
 from tests.databases import DatabasePool
 
@@ -24,9 +25,10 @@ DOCUMENTS = sa.Table(
     sa.Column("items", Json),
     sa.Column("entries", Json),
 )
-FIRST, SECOND = (sa.bindparam(name, type_=sa.String) for name in ("first", "second"))
-BY_ITEM = sa.select(DOCUMENTS.c.id).where(array_contains(DOCUMENTS.c["items"], FIRST))
-BY_ENTRY = sa.select(DOCUMENTS.c.id).where(object_contains(DOCUMENTS.c.entries, FIRST, SECOND))
+WANTED = sa.bindparam("wanted", type_=sa.String)
+BY_ITEM = sa.select(DOCUMENTS.c.id).where(array_contains(DOCUMENTS.c["items"], WANTED))
+BY_ITEMS = sa.select(DOCUMENTS.c.id).where(array_contains_all(DOCUMENTS.c["items"], WANTED))
+BY_ENTRIES = sa.select(DOCUMENTS.c.id).where(object_contains_all(DOCUMENTS.c.entries, WANTED))
 
 
 @pytest.fixture
@@ -48,14 +50,17 @@ def test_a_text_is_found_in_the_one_row_that_has_it(documents: Database) -> None
     with documents.read() as connection:
         for number, text in enumerate(TEXTS, 1):
             found = [
-                connection.execute(statement, {"first": first, "second": second}).scalars()
-                for statement, first, second in (
-                    (BY_ITEM, text, ""),
-                    (BY_ENTRY, "key", text),
-                    (BY_ENTRY, f"={text}", "value"),
+                connection.execute(statement, {"wanted": wanted}).scalars()
+                for statement, wanted in (
+                    (BY_ITEM, text),
+                    (BY_ITEMS, dump_str([text])),
+                    (BY_ITEMS, dump_str([text, "common", text])),
+                    (BY_ENTRIES, dump_str({"key": text})),
+                    (BY_ENTRIES, dump_str({f"={text}": "value"})),
+                    (BY_ENTRIES, dump_str({f"={text}": "value", "common": "x", "key": text})),
                 )
             ]
-            assert found == [[number]] * 3, text
+            assert found == [[number]] * 6, text
 
 
 @pytest.mark.parametrize("url", ["sqlite:///unused.db", "mysql+pymysql://127.0.0.1/unused"])
@@ -67,6 +72,7 @@ def test_migrations_write_json_without_escapes_as_all_other_code_does(url):
 
 def test_what_no_row_has_is_not_found(documents: Database) -> None:
     with documents.read() as connection:
-        assert connection.execute(BY_ITEM, {"first": "key"}).all() == []
-        assert connection.execute(BY_ENTRY, {"first": "common", "second": "y"}).all() == []
-        assert connection.execute(BY_ENTRY, {"first": "uncommon", "second": "x"}).all() == []
+        assert connection.execute(BY_ITEM, {"wanted": "key"}).all() == []
+        assert connection.execute(BY_ITEMS, {"wanted": '["common","key"]'}).all() == []
+        for entries in ({"common": "y"}, {"uncommon": "x"}, {"common": "x", "key": "x"}, {"common": "a", "key": "x"}):
+            assert connection.execute(BY_ENTRIES, {"wanted": dump_str(entries)}).all() == []
