@@ -215,8 +215,10 @@ def _choose_cidr(c: Connection, caller: Caller, row: Row, pool_ids: set[str | No
     if pool is None and cidr is None:
         raise errors.BadRequest("A subnet needs a cidr, a subnetpool_id or use_default_subnetpool.")
     subnet_pools.check_affinity(c, pool, pool_ids)
+    pool_ids.clear()  # they all fit this subnet's pool, so a request's next subnet need only fit that one
     if pool is not None:
-        row |= {"subnetpool_id": pool["id"], "cidr": subnet_pools.allocate(c, pool, row["project_id"], cidr, length)}
+        cidr = subnet_pools.allocate(c, caller, pool, row["project_id"], cidr, length)
+        row |= {"subnetpool_id": pool["id"], "cidr": cidr}
 
 
 def _add_automatic_addresses(c: Connection, caller: Caller, subnet: Row) -> None:

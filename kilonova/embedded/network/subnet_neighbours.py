@@ -14,7 +14,7 @@ from kilonova.sql.connection import Connection
 
 @dataclass
 class Neighbours:
-    """The ascending first and last addresses of subnets, and the ids of their pools (None for no pool)."""
+    """The ascending first and last addresses of subnets, and the pools that a new one must fit (None for no pool)."""
 
     ranges: list[tuple[int, int]] = field(default_factory=list)
     pool_ids: set[str | None] = field(default_factory=set)

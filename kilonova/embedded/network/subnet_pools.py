@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
+from bisect import bisect_left, insort
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -255,7 +257,41 @@ def check_affinity(c: Connection, pool: Row | None, pool_ids: set[str | None]) -
             raise errors.NetworkAddressScopeAffinityError
 
 
-def allocate(c: Connection, pool: Row, project: str, cidr: str | None, length: int | None) -> str:
+class _Space:
+    """The free addresses of a locked pool, which a request for many subnets reads only once.
+
+    held: the number of addresses that each project has.
+    """
+
+    def __init__(self, pool: Row, allocated: Sequence[Row]) -> None:
+        self.held = Counter[str]()
+        for subnet in allocated:
+            self.held[subnet["project_id"]] += ipaddress.ip_network(subnet["cidr"]).num_addresses
+        self._free: dict[int, list[Any]] = defaultdict(list)  # the largest free CIDRs, ascending, by prefix length
+        for cidr in subtract_prefixes(pool["prefixes"], (subnet["cidr"] for subnet in allocated)):
+            network = ipaddress.ip_network(cidr)
+            self._free[network.prefixlen].append(network)
+
+    def find(self, length: int) -> str | None:
+        """Return the CIDR of this prefix length at the start of the smallest free range that fits, or None."""
+        fitting = (free[0] for shorter in range(length, -1, -1) if (free := self._free[shorter]))
+        return next((f"{network.network_address}/{length}" for network in fitting), None)
+
+    def take(self, project: str, cidr: str) -> bool:
+        """Give a CIDR to a project, and return whether it was free."""
+        wanted = ipaddress.ip_network(cidr)
+        for length in range(wanted.prefixlen, -1, -1):
+            free, around = self._free[length], wanted.supernet(new_prefix=length)
+            index = bisect_left(free, around)
+            if free[index : index + 1] == [around]:
+                for rest in free.pop(index).address_exclude(wanted):
+                    insort(self._free[rest.prefixlen], rest)
+                self.held[project] += wanted.num_addresses
+                return True
+        return False
+
+
+def allocate(c: Connection, caller: Caller, pool: Row, project: str, cidr: str | None, length: int | None) -> str:
     """Return a free CIDR of a locked pool: `cidr` itself, or else the start of the smallest free range that fits.
 
     length: the prefix length if there is no `cidr`; None for the pool's default.
@@ -268,22 +304,17 @@ def allocate(c: Connection, pool: Row, project: str, cidr: str | None, length: i
     if not pool["min_prefixlen"] <= length <= pool["max_prefixlen"]:
         bounds = f"{pool['min_prefixlen']} to {pool['max_prefixlen']}"
         raise errors.HTTPBadRequest(f"Subnet pool {pool['id']} has prefix lengths from {bounds}, not {length}.")
-    allocated = subnets.find(c, {"subnetpool_id": pool["id"]})
-    _check_quota(pool, [subnet["cidr"] for subnet in allocated if subnet["project_id"] == project], length)
-    free = subtract_prefixes(pool["prefixes"], (subnet["cidr"] for subnet in allocated))
-    if cidr is not None:
-        if subtract_prefixes([cidr], free):
-            raise errors.SubnetAllocationError(id=pool["id"], range=cidr)
-        return cidr
-    fitting = [network for network in map(ipaddress.ip_network, free) if network.prefixlen <= length]
-    if not fitting:
-        raise errors.SubnetAllocationError(id=pool["id"], range=f"/{length}")
-    return f"{max(fitting, key=lambda network: network.prefixlen).network_address}/{length}"
+    space = caller.read_once(("pool", pool["id"]), lambda: _Space(pool, subnets.find(c, {"subnetpool_id": pool["id"]})))
+    _check_quota(pool, space.held[project], length)
+    cidr = cidr or space.find(length)
+    if cidr is None or not space.take(project, cidr):
+        raise errors.SubnetAllocationError(id=pool["id"], range=cidr or f"/{length}")
+    return cidr
 
 
-def _check_quota(pool: Row, held: Sequence[str], length: int) -> None:
+def _check_quota(pool: Row, held: int, length: int) -> None:
     family = _FAMILIES[pool["ip_version"]]
-    wanted = 2 ** (family.max - length) + sum(ipaddress.ip_network(cidr).num_addresses for cidr in held)
+    wanted = held + 2 ** (family.max - length)
     if pool["default_quota"] and wanted > pool["default_quota"] * 2 ** (family.max - family.quota_unit):
         raise errors.SubnetPoolQuotaExceeded(id=pool["id"], quota=pool["default_quota"], unit=family.quota_unit)
 

@@ -1,0 +1,57 @@
+"""Bulk requests and cloud files take a number of calls that grows linearly with their size."""
+
+import pytest
+
+from tests.http.network.conftest import get_error
+from tests.query_cost import count_calls
+
+
+def assert_linear(count, size=10):
+    """Check that four times the size costs no more than four times the calls. The first run fills the caches."""
+    _, small, large = count(2), count(size), count(4 * size)
+    assert large < 4.1 * small
+
+
+# -- pools ---------------------------------------------------------------------------------------------------------
+
+
+def make_pool(client, prefix, **values):
+    return client.make("subnetpool", name="p", prefixes=[prefix], default_prefixlen=24, **values)["id"]
+
+
+def allocate(client, *requests):
+    own = {"network_id": client.make("network")["id"], "ip_version": 4}
+    return client.call("POST", "/subnets", {"subnets": [own | request for request in requests]})
+
+
+@pytest.mark.parametrize("pools", ["one", "many"])
+def test_subnets_from_pools_take_linear_time(demo, pools):
+    def count(size):
+        scope = {"address_scope_id": demo.make("address_scope", ip_version=4)["id"]}
+        if pools == "one":
+            ids = [make_pool(demo, "10.0.0.0/8", **scope)] * size
+        else:
+            ids = [make_pool(demo, f"10.{index}.0.0/16", **scope) for index in range(size)]
+        statuses = []
+        calls = count_calls(lambda: statuses.append(allocate(demo, *({"subnetpool_id": key} for key in ids))[0]))
+        assert statuses == [201]
+        return calls
+
+    assert_linear(count)
+
+
+def test_the_subnets_of_one_request_share_the_addresses_and_the_quota_of_their_pool(demo):
+    pool = {"subnetpool_id": make_pool(demo, "10.0.0.0/16", default_quota=1024)}
+    elsewhere = pool | {"network_id": demo.make("network")["id"], "cidr": "10.0.0.128/25"}
+    assert get_error(allocate(demo, pool, elsewhere))[1] == "SubnetAllocationError"
+    assert get_error(allocate(demo, *[pool] * 5))[1] == "SubnetPoolQuotaExceeded"
+    made = allocate(demo, pool | {"cidr": "10.0.2.0/24"}, pool, pool)[1]["subnets"]
+    assert [subnet["cidr"] for subnet in made] == ["10.0.2.0/24", "10.0.3.0/24", "10.0.0.0/24"]
+    assert get_error(allocate(demo, pool, pool))[1] == "SubnetPoolQuotaExceeded"
+
+
+def test_the_pools_of_one_request_must_be_of_one_address_scope(demo):
+    scope = demo.make("address_scope", ip_version=4)["id"]
+    first, second = ({"subnetpool_id": make_pool(demo, f"10.{n}.0.0/16", address_scope_id=scope)} for n in (1, 2))
+    for last in ({"subnetpool_id": make_pool(demo, "10.3.0.0/16")}, {"cidr": "10.4.0.0/24"}):
+        assert "Affinity" in get_error(allocate(demo, first, second, last))[1]
