@@ -46,10 +46,7 @@ def _write(writer: Writer) -> None:
     for network in sorted(file.declared.networks, key=lambda one: not one.is_default):
         with blame(file, network):
             row = _ensure_network(writer, network)
-        ranges, subnets = {str(ipaddress.ip_network(one.cidr)) for one in network.subnets}, []
-        for subnet in network.subnets:
-            with blame(file, subnet):
-                subnets.append(_ensure_subnet(writer, network, row, subnet, ranges)["id"])
+        subnets = _ensure_subnets(writer, network, row)
         if network.gateway:
             name, lines = f"{network.name[:248]}-router", {"": network.get_line("gateway") or 1}
             router = Router(name=name, gateway=network.gateway, subnets=tuple(subnets), lines=lines)
@@ -68,18 +65,33 @@ def _ensure_network(writer: Writer, network: Network) -> Row:
     return writer.ensure(NETWORK, network, writer.match(NETWORK, network.id, network.name, owner), wanted, first, fixed)
 
 
-def _ensure_subnet(writer: Writer, network: Network, parent: Row, subnet: Subnet, ranges: set[str]) -> Row:
-    """Create or update a subnet. ranges: of all subnets that the file declares for the network."""
-    cidr, c = ipaddress.ip_network(subnet.cidr), writer.c
+def _ensure_subnets(writer: Writer, network: Network, parent: Row) -> list[str]:
+    """Create or update the subnets of a network, and return their ids.
+
+    An entry stands for the subnet with its id, or else with its range, or else with its name and an undeclared range.
+    """
+    declared = {str(ipaddress.ip_network(one.cidr)): one for one in network.subnets}
+    by_cidr = {row["cidr"]: row for row in tables.subnets.find(writer.c, {"network_id": parent["id"]})}
+    by_name = {row["name"]: row for cidr, row in by_cidr.items() if cidr not in declared}
+    ids = []
+    for cidr, subnet in declared.items():
+        row = tables.subnets.get(writer.c, subnet.id) if subnet.id else None
+        row = row or by_cidr.get(cidr) or by_name.get(_get_subnet_name(network, subnet))
+        with blame(writer.file, subnet):
+            ids.append(_ensure_subnet(writer, network, parent, subnet, [row] if row else [])["id"])
+    return ids
+
+
+def _get_subnet_name(network: Network, subnet: Subnet) -> str:
+    return subnet.name or f"{network.name[:248]}-subnet"
+
+
+def _ensure_subnet(writer: Writer, network: Network, parent: Row, subnet: Subnet, found: list[Row]) -> Row:
+    cidr = ipaddress.ip_network(subnet.cidr)
     place = {"network_id": parent["id"], "cidr": str(cidr)}
-    name = subnet.name or f"{network.name[:248]}-subnet"
-    found = (tables.subnets.find(c, {"id": subnet.id}) if subnet.id else []) or tables.subnets.find(c, place)
-    found = found or [
-        row for row in tables.subnets.find(c, {"network_id": parent["id"], "name": name}) if row["cidr"] not in ranges
-    ]
     modes = get_given(subnet, "ipv6_address_mode", "ipv6_ra_mode")
     wanted = {
-        "name": name,
+        "name": _get_subnet_name(network, subnet),
         "enable_dhcp": bool(modes) or not network.external,
         **get_given(subnet, "enable_dhcp", "gateway_ip", "dns_nameservers", "allocation_pools", "host_routes"),
         **get_given(subnet, "service_types", "dns_publish_fixed_ip"),
@@ -103,9 +115,8 @@ def _ensure_router(writer: Writer, router: Router, owner: str) -> None:
                 crud.update_internal(c, writer.caller, ROUTER, row["id"], {"external_gateway_info": gateway})
     connected = {fixed["subnet_id"] for port in routers.list_interfaces(c, row["id"]) for fixed in port["fixed_ips"]}
     row = crud.fetch(c, writer.caller, ROUTER, row["id"])
-    for name in router.subnets:
-        if (subnet := writer.resolve(SUBNET, name, {}, router, "subnets")["id"]) not in connected:
-            with blame(file, router, "subnets"):
-                router_interfaces.connect_subnet(c, writer.caller, row, subnet)
+    declared = [writer.resolve(SUBNET, name, {}, router, "subnets")["id"] for name in router.subnets]
+    with blame(file, router, "subnets"):
+        router_interfaces.connect_subnets(c, writer.caller, row, [key for key in declared if key not in connected])
     with blame(file, router, "routes"):
         writer.update(ROUTER, row, get_given(router, "routes"))

@@ -111,7 +111,7 @@ def choose(c: Connection, port: Row, held: Sequence[FixedIp] = (), versions: tup
     Writes only the subnets' search cursors. Raises Neutron's error for an address that is invalid or not available.
     """
     network_id, owner = port["network_id"], port["device_owner"]
-    network_subnets = list_subnets(c, network_id, lock=True)
+    network_subnets = _lock_candidates(c, port)
     usable = [row for row in network_subnets if owner in (row["service_types"] or ())]
     usable += [row for row in network_subnets if not row["service_types"]]
     if port["fixed_ips"] is not None:
@@ -122,21 +122,35 @@ def choose(c: Connection, port: Row, held: Sequence[FixedIp] = (), versions: tup
         families = ([row for row in usable if row["ip_version"] == one and not is_automatic(row)] for one in versions)
         chosen = [_choose_free_ip(c, network_id, family) for family in families if family]
     named = {fixed["subnet_id"] for fixed in chosen}
-    wanted = {fixed.get("subnet_id") for fixed in port["fixed_ips"] or ()} | {row["id"] for row in usable}
-    automatic = [row for row in network_subnets if is_automatic(row) and row["id"] in wanted - named]
+    wanted = ({fixed.get("subnet_id") for fixed in port["fixed_ips"] or ()} | {row["id"] for row in usable}) - named
+    automatic = [row for row in network_subnets if is_automatic(row) and row["id"] in wanted]
     return chosen + [derive_address(row, port) for row in automatic if owner != ROUTER_INTERFACE]
+
+
+def _lock_candidates(c: Connection, port: Row) -> list[Row]:
+    """Lock and return the subnets in which a port may get addresses. A router's interface gets only those it names."""
+    named = [fixed.get("subnet_id") for fixed in port["fixed_ips"] or ()]
+    if port["device_owner"] == ROUTER_INTERFACE and named and all(named):
+        return [row for row in subnets.find(c, {"id": named}, lock=True) if row["network_id"] == port["network_id"]]
+    return list_subnets(c, port["network_id"], lock=True)
+
+
+def subtract(fixed_ips: Iterable[FixedIp], removed: Iterable[FixedIp]) -> list[FixedIp]:
+    """Return those of a port's addresses that `removed` does not name."""
+    named = {fixed.get("ip_address") for fixed in removed}
+    return [fixed for fixed in fixed_ips if fixed["ip_address"] not in named]
 
 
 def _choose_requested(c: Connection, port: Row, network_subnets: list[Row], held: Sequence[FixedIp]) -> list[FixedIp]:
     by_id, chosen = {row["id"]: row for row in network_subnets}, []
-    free = [fixed for fixed in held if all(one.get("ip_address") != fixed["ip_address"] for one in port["fixed_ips"])]
+    free, own = subtract(held, port["fixed_ips"]), {fixed["ip_address"] for fixed in held}
     for requested in port["fixed_ips"]:
         if (key := requested.get("subnet_id")) and key not in by_id:
             if subnets.get(c, key) is None:
                 raise errors.SubnetNotFound(id=key)
             raise errors.InvalidInput(reason=f"subnet {key} is not on network {port['network_id']}")
         if "ip_address" in requested:
-            chosen.append(_check_requested_ip(c, port, [by_id[key]] if key else network_subnets, requested, held))
+            chosen.append(_check_requested_ip(c, port, [by_id[key]] if key else network_subnets, requested, own))
         elif reused := next((fixed for fixed in free if fixed["subnet_id"] == key), None):
             free.remove(reused)
             chosen.append(reused)
@@ -154,9 +168,7 @@ def _is_host(address: Address, subnet: Row, owner: str) -> bool:
     return address in network and ((network.version == 6 and owner == ROUTER_INTERFACE) or low <= int(address) <= high)
 
 
-def _check_requested_ip(
-    c: Connection, port: Row, candidates: list[Row], requested: FixedIp, held: Sequence[FixedIp]
-) -> FixedIp:
+def _check_requested_ip(c: Connection, port: Row, candidates: list[Row], requested: FixedIp, held: set[str]) -> FixedIp:
     address = ipaddress.ip_address(requested["ip_address"])
     subnet = next((row for row in candidates if _is_host(address, row, port["device_owner"])), None)
     if subnet is None and "subnet_id" in requested:
@@ -164,7 +176,7 @@ def _check_requested_ip(
     if subnet is None:
         raise errors.InvalidIpForNetwork(ip=str(address), network=port["network_id"])
     fixed_ip = {"subnet_id": subnet["id"], "ip_address": str(address)}
-    if fixed_ip in held:
+    if str(address) in held:
         return fixed_ip
     is_derived = is_automatic(subnet) and port["device_owner"] != ROUTER_INTERFACE
     if is_derived and fixed_ip != derive_address(subnet, port):

@@ -336,12 +336,12 @@ def change_addresses(c: Connection, row: Row, changes: Row) -> None:
     """Allocate the `fixed_ips` that `changes` requests for a port, and replace the request by the result."""
     old = row["fixed_ips"]
     new = addresses.choose(c, row | changes, old)
-    removed = [fixed for fixed in old if fixed not in new]
+    removed = addresses.subtract(old, new)
     held = {fixed["ip_address"] for fixed in removed}
     if any(fip["fixed_ip_address"] in held for fip in floating_ips.find(c, {"port_id": row["id"]})):
         raise errors.BadRequest(f"Port {row['id']} cannot give up an address that has a floating IP.")
     addresses.release(c, row["id"], removed)
-    addresses.assign(c, row["id"], [fixed for fixed in new if fixed not in old])
+    addresses.assign(c, row["id"], addresses.subtract(new, old))
     changes["fixed_ips"] = new
 
 

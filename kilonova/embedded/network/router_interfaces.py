@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -34,24 +34,39 @@ def _add(c: Connection, caller: Caller, router: Row, body: Row) -> Interface:
     if len(body) != 1:
         raise errors.BadRequest("Name either subnet_id or port_id.")
     if "subnet_id" in body:
-        return connect_subnet(c, caller, router, body["subnet_id"]), [body["subnet_id"]]
+        return connect_subnets(c, caller, router, [body["subnet_id"]])[0], [body["subnet_id"]]
     port = _connect_port(c, caller, router, body["port_id"])
     return port, _list_subnet_ids(port)
 
 
-def connect_subnet(c: Connection, caller: Caller, router: Row, subnet_id: str) -> Row:
-    """Give a router the gateway address of a subnet, and return the port that has it."""
+def connect_subnets(c: Connection, caller: Caller, router: Row, subnet_ids: Sequence[str]) -> list[Row]:
+    """Give a router the gateway addresses of subnets, and return the ports that have them."""
+    requested = [_fetch_connectable(c, caller, subnet_id) for subnet_id in subnet_ids]
+    _check_subnets(c, router, requested)
+    by_port: dict[tuple[str, str | None], list[Row]] = {}  # by network and IPv4 subnet
+    for subnet in requested:
+        key = subnet["network_id"], subnet["id"] if subnet["ip_version"] == 4 else None
+        by_port.setdefault(key, []).append({"subnet_id": subnet["id"], "ip_address": subnet["gateway_ip"]})
+    ipv6_ports, connected = _find_ipv6_ports(c, router), []
+    for (network_id, ipv4_subnet), fixed_ips in by_port.items():
+        if ipv4_subnet is None and (port := ipv6_ports.get(network_id)):
+            connected.append(_change_addresses(c, port, [*port["fixed_ips"], *fixed_ips]))
+        else:
+            connected.append(_create_port(c, router, fetch(c, caller, NETWORK, network_id), fixed_ips))
+    return connected
+
+
+def _fetch_connectable(c: Connection, caller: Caller, subnet_id: str) -> Row:
     subnet = fetch(c, caller, SUBNET, subnet_id)
     if subnet["gateway_ip"] is None:
         raise errors.BadRequest(f"Subnet {subnet_id} has no gateway address for the router.")
     grant = {"object_id": subnet["network_id"], "action": sharing.SHARED, "target_project": caller.project_id}
     if not (caller.privileged or subnet["project_id"] == caller.project_id or rbac_policies.any(c, grant)):
         raise errors.BadRequest(f"Subnet {subnet_id} is not owned by this project, and not shared with it by name.")
-    _check_subnets(c, router, [subnet])
-    fixed = [{"subnet_id": subnet["id"], "ip_address": subnet["gateway_ip"]}]
-    if subnet["ip_version"] == 6 and (port := _find_ipv6_port(c, router, subnet["network_id"])):
-        return _change_addresses(c, port, [*port["fixed_ips"], *fixed])
-    network = fetch(c, caller, NETWORK, subnet["network_id"])
+    return subnet
+
+
+def _create_port(c: Connection, router: Row, network: Row, fixed: list[Row]) -> Row:
     port = port_rules.build_service_port(network, ROUTER_INTERFACE, router["id"], router["project_id"], fixed_ips=fixed)
     port_rules.add(c, network, port)
     return port
@@ -63,9 +78,10 @@ def _change_addresses(c: Connection, port: Row, fixed_ips: list[Row]) -> Row:
     return store_revision(c, PORT, port, changes)
 
 
-def _find_ipv6_port(c: Connection, router: Row, network_id: str) -> Row | None:
-    on_network = (port for port in list_interfaces(c, router["id"]) if port["network_id"] == network_id)
-    return next((port for port in on_network if any(":" in fixed["ip_address"] for fixed in port["fixed_ips"])), None)
+def _find_ipv6_ports(c: Connection, router: Row) -> dict[str, Row]:
+    """Return the router's interfaces with IPv6 addresses, by network."""
+    interfaces = reversed(list_interfaces(c, router["id"]))
+    return {port["network_id"]: port for port in interfaces if any(":" in ip["ip_address"] for ip in port["fixed_ips"])}
 
 
 def _connect_port(c: Connection, caller: Caller, router: Row, port_id: str) -> Row:
@@ -78,7 +94,7 @@ def _connect_port(c: Connection, caller: Caller, router: Row, port_id: str) -> R
     versions = [by_id[key]["ip_version"] for key in _list_subnet_ids(port)]
     if versions.count(4) > 1:
         raise errors.BadRequest(f"Port {port_id} has several IPv4 addresses, and a router's port can have only one.")
-    if 6 in versions and _find_ipv6_port(c, router, port["network_id"]):
+    if 6 in versions and port["network_id"] in _find_ipv6_ports(c, router):
         raise errors.BadRequest(f"Router {router['id']} has a port with IPv6 addresses on this network already.")
     for fixed in () if caller.privileged else port["fixed_ips"]:
         subnet = by_id[fixed["subnet_id"]]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from operator import itemgetter
 from typing import Final
@@ -138,17 +138,32 @@ def list_interfaces(c: Connection, router_id: str) -> list[Row]:
 
 
 def check_overlap(c: Connection, router: Row, requested: list[Row], others: Sequence[Row] = ()) -> None:
-    """Raise BadRequest if a requested subnet overlaps with a subnet of the router's interfaces, or with the others."""
+    """Raise BadRequest if a requested subnet overlaps with another, with one of the router, or with the others."""
     taken = {fixed["subnet_id"] for port in list_interfaces(c, router["id"]) for fixed in port["fixed_ips"]}
-    for other in (*(subnets.find(c, {"id": taken}) if taken else ()), *others):
-        for subnet in requested:
-            if subnet["id"] == other["id"]:
-                raise errors.BadRequest(f"Router {router['id']} already has a port on subnet {subnet['id']}.")
-            if ipaddress.ip_network(subnet["cidr"]).overlaps(ipaddress.ip_network(other["cidr"])):
-                raise errors.BadRequest(
-                    f"Cidr {subnet['cidr']} of subnet {subnet['id']} overlaps with cidr {other['cidr']} "
-                    f"of subnet {other['id']}."
-                )
+    by_id = {other["id"]: other for other in (*(subnets.find(c, {"id": taken}) if taken else ()), *others)}
+    for subnet in requested:
+        if subnet["id"] in by_id:
+            raise errors.BadRequest(f"Router {router['id']} already has a port on subnet {subnet['id']}.")
+        by_id[subnet["id"]] = subnet
+    new = {subnet["id"] for subnet in requested}
+    for outer, inner in _iter_nested(by_id.values()):
+        subnet, other = (inner, outer) if inner["id"] in new else (outer, inner)
+        if subnet["id"] in new:
+            raise errors.BadRequest(
+                f"Cidr {subnet['cidr']} of subnet {subnet['id']} overlaps with cidr {other['cidr']} "
+                f"of subnet {other['id']}."
+            )
+
+
+def _iter_nested(rows: Iterable[Row]) -> Iterator[tuple[Row, Row]]:
+    """Yield (outermost, inner) for each subnet that lies in another. Two CIDRs overlap only in this way."""
+    parsed = [(ipaddress.ip_network(row["cidr"]), row) for row in rows]
+    outer = None
+    for cidr, row in sorted(parsed, key=lambda pair: (pair[0].version, pair[0])):  # before those that it contains
+        if outer and cidr.overlaps(outer[0]):
+            yield outer[1], row
+        else:
+            outer = cidr, row
 
 
 _MAX_ROUTES: Final = 1000

@@ -9,7 +9,7 @@ from kilonova.embedded.network import errors
 from kilonova.embedded.network import routers as router_rules
 from kilonova.embedded.network.api_conventions import INTERNAL_ROLES, NetworkContext, require_writer
 from kilonova.embedded.network.networks import NETWORK, SUBNET, delete_network
-from kilonova.embedded.network.router_interfaces import connect_subnet
+from kilonova.embedded.network.router_interfaces import connect_subnets
 from kilonova.embedded.network.routers import ROUTER
 from kilonova.embedded.network.security_groups import get_or_create_default
 from kilonova.embedded.network.tables import METADATA, milestones, networks, ports, routers, topologies
@@ -64,7 +64,7 @@ def _create_subnet(c: Connection, caller: Caller, network: Row, name: str, cidr:
 def _create_router(c: Connection, caller: Caller, name: str, project: str, public: Row, subnet: Row) -> Row:
     body = {"name": name, "project_id": project, "external_gateway_info": {"network_id": public["id"]}}
     router = create_internal(c, caller, ROUTER, body)
-    connect_subnet(c, caller, router, subnet["id"])
+    connect_subnets(c, caller, router, [subnet["id"]])
     return router
 
 

@@ -1,7 +1,13 @@
 """Bulk requests and cloud files take a number of calls that grows linearly with their size."""
 
+import json
+
 import pytest
 
+from kilonova.all_in_one.cloud_file import networks
+from kilonova.conf import cloud_file
+from kilonova.embedded.network import topology
+from kilonova.embedded.network.api_conventions import NetworkContext
 from tests.http.network.conftest import get_error
 from tests.query_cost import count_calls
 
@@ -55,3 +61,57 @@ def test_the_pools_of_one_request_must_be_of_one_address_scope(demo):
     first, second = ({"subnetpool_id": make_pool(demo, f"10.{n}.0.0/16", address_scope_id=scope)} for n in (1, 2))
     for last in ({"subnetpool_id": make_pool(demo, "10.3.0.0/16")}, {"cidr": "10.4.0.0/24"}):
         assert "Affinity" in get_error(allocate(demo, first, second, last))[1]
+
+
+# -- routers -------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def api(app, database):
+    return NetworkContext(database, lambda events: None, topology.AUTO_CIDR)
+
+
+def apply(api, **declared):
+    """Apply a cloud file, and return the number of calls."""
+    file = cloud_file.parse("cloud.yaml", json.dumps(declared))
+    return count_calls(lambda: networks.apply(api, file, {"admin": "padmin", "demo": "pdemo"}))
+
+
+def list_interfaces(client, name):
+    (router,) = client.get(f"/routers?name={name}")["routers"]
+    ports = client.get(f"/ports?device_id={router['id']}&device_owner=network:router_interface")["ports"]
+    return sorted(len(port["fixed_ips"]) for port in ports)
+
+
+@pytest.mark.parametrize("cidr", ["10.{}.0.0/24", "fd00:{}::/64"])
+def test_a_router_gets_the_subnets_of_one_network_in_linear_time(api, demo, cidr):
+    def count(size):
+        calls = 0
+        for number in (size, 2 * size):  # the second file adds to the interfaces of the first
+            subnets = [{"cidr": cidr.format(index + 1)} for index in range(number)]
+            calls += apply(api, networks=[{"name": f"n{size}", "gateway": "public", "subnets": subnets}])
+        assert list_interfaces(demo, f"n{size}-router") == ([2 * size] if ":" in cidr else [1] * 2 * size)
+        return calls
+
+    assert_linear(count)
+
+
+def declare_router(name, *cidrs):
+    return {
+        "networks": [{"name": f"{name}-{index}", "subnets": [{"cidr": cidr}]} for index, cidr in enumerate(cidrs)],
+        "routers": [{"name": name, "gateway": "public", "subnets": [f"{name}-{n}-subnet" for n in range(len(cidrs))]}],
+    }
+
+
+def test_a_router_gets_the_subnets_of_many_networks_in_linear_time(api):
+    assert_linear(lambda size: apply(api, **declare_router(f"r{size}", *(f"10.{n}.0.0/24" for n in range(size)))))
+
+
+@pytest.mark.parametrize("last", ["10.5.0.0/24", "10.5.0.128/25", "10.4.0.0/14", "fd00::/48", "172.24.0.0/16"])
+@pytest.mark.parametrize("connected", [False, True])
+def test_the_subnets_of_a_router_must_not_overlap(api, last, connected):
+    cidrs = ("10.9.0.0/24", "10.5.0.0/24", "fd00::/64", "10.1.0.0/24", "10.5.1.0/24")
+    if connected:
+        apply(api, **declare_router("r", *cidrs))
+    with pytest.raises(cloud_file.CloudFileInvalid, match="overlaps with cidr"):
+        apply(api, **declare_router("r", *cidrs, last))
