@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Final
 
 from kilonova.all_in_one.cloud_file.network_writer import Writer, get_given
@@ -10,7 +9,7 @@ from kilonova.all_in_one.cloud_file.requests import blame
 from kilonova.conf.cloud_file import Rule, SecurityGroup
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import security_group_rules, sharing, tables
-from kilonova.embedded.network.security_groups import DEFAULT, GROUP, RULE
+from kilonova.embedded.network.security_groups import DEFAULT, GROUP, RULE, delete_rule
 from kilonova.embedded.resource import crud
 
 _TRAFFIC: Final = ("direction", "protocol", "port_range_min", "port_range_max", "remote_ip_prefix")
@@ -57,12 +56,10 @@ def _replace_rules(writer: Writer, group: SecurityGroup, row: Row) -> None:
         if rule is not None and rule.description in (None, old["description"]):
             del wanted[key]
         else:
-            tables.rules.remove(writer.c, old)
-    # As for a bulk request, and unlike for its own caller, the service then reads the group's rules only once.
-    bulk = replace(writer.caller, roles=frozenset({*writer.caller.roles}), memo={})
+            delete_rule(writer.c, writer.caller, old)
     for rule, body in wanted.values():
         with blame(writer.file, rule):
-            crud.create_internal(writer.c, bulk, RULE, body)
+            crud.create_internal(writer.c, writer.caller, RULE, body)
 
 
 def _to_request(writer: Writer, rule: Rule, group: Row) -> Row:

@@ -148,6 +148,7 @@ def _delete_group(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.SecurityGroupCannotRemoveDefault
     for column in ("security_group_id", "remote_group_id"):
         rules.delete(c, {column: row["id"]})
+    caller.memo.clear()  # other groups have lost rules without a new revision
     sharing.delete_with_policies(c, GROUP, row)
 
 
@@ -182,19 +183,26 @@ def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
         row["remote_group_id"] = fetch(c, caller, GROUP, row["remote_group_id"])["id"]
     if row["remote_address_group_id"] is not None:
         fetch(c, caller, ADDRESS_GROUP, row["remote_address_group_id"], lock=True)
-    if is_internal(caller):  # its transaction may span several groups, and be repeated
-        caller.memo.clear()
-    group_id, known = caller.read_once("rules", lambda: (group["id"], _load_rule_ids(c, group["id"])))
-    if group_id != group["id"]:
-        raise errors.SecurityGroupNotSingleGroupRules
+    known = caller.memo.pop(_get_memo_key(group), None) or _load_rule_ids(c, group["id"])
     if (key := security_group_rules.build_key(row)) in known:
         raise errors.SecurityGroupRuleExists(id=known[key]) if known[key] else errors.DuplicateSecurityGroupRuleInPost
     known[key] = None
     RULE.insert(c, row)
-    store_revision(c, GROUP, group, {})
+    caller.memo[_get_memo_key(store_revision(c, GROUP, group, {}))] = known
 
 
-def _delete_rule(c: Connection, caller: Caller, row: Row) -> None:
+def _get_memo_key(group: Row) -> tuple[object, ...]:
+    """Return the key of a group's rules in the caller's memo. Each change of them makes a new revision of the group."""
+    return "rules", group["id"], group["revision_number"], group["updated_at"]
+
+
+def _check_single_group(rows: Sequence[Row]) -> None:
+    if len({row["security_group_id"] for row in rows}) > 1:
+        raise errors.SecurityGroupNotSingleGroupRules
+
+
+def delete_rule(c: Connection, caller: Caller, row: Row) -> None:
+    """Delete a rule, and make a new revision of its group."""
     for group in groups.find(c, {"id": row["security_group_id"]}, lock=True):
         store_revision(c, GROUP, group, {})
     rules.remove(c, row)
@@ -234,8 +242,9 @@ RULE = Resource(
         Attribute("normalized_cidr", column=""),
         Attribute("belongs_to_default_sg", column=""),
     ),
+    check_bulk=_check_single_group,
     create=_create_rule,
-    delete=_delete_rule,
+    delete=delete_rule,
     derive=_derive_rule,
 )  # fmt: skip
 GROUP = sharing.make_shareable("security_group", Resource(

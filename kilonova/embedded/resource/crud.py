@@ -77,6 +77,7 @@ def create(caller: Caller, resource: Resource, bodies: Sequence[Any], given: Row
 
     def work(c: Connection) -> list[Row]:
         created = [build_row(resource, values) for values in requested]
+        resource.check_bulk(created)
         for row in created:
             conventions.claim(c, resource, row)
             _store(c, caller, resource, row)

@@ -218,6 +218,7 @@ class Resource:
     services: the access that non-admin service users have to all projects' resources.
 
     Hooks, which run in the transaction and may raise.
+    check_bulk: checks the rows of one create request together, before any is stored.
     create: stores the row (default: a plain insert).
     update: may add to the changes.
     delete: removes the row and its dependents.
@@ -234,6 +235,7 @@ class Resource:
     owned: bool = True
     shared: Mapping[str, Any] = field(default_factory=dict)
     filters: Mapping[str, Callable[[Sequence[str]], Conditions]] = field(default_factory=dict)
+    check_bulk: Callable[[Sequence[Row]], None] = _do_nothing
     create: Callable[[Connection, Caller, Row], None] | None = None
     update: Callable[[Connection, Caller, Row, Row], None] = _do_nothing
     delete: Callable[[Connection, Caller, Row], None] | None = None

@@ -7,7 +7,10 @@ import pytest
 from kilonova.all_in_one.cloud_file import networks
 from kilonova.conf import cloud_file
 from kilonova.embedded.network import topology
-from kilonova.embedded.network.api_conventions import NetworkContext
+from kilonova.embedded.network.api_conventions import INTERNAL_ROLES, NetworkContext
+from kilonova.embedded.network.security_groups import GROUP, RULE, delete_rule
+from kilonova.embedded.resource import crud
+from kilonova.embedded.resource.definition import Caller
 from tests.http.network.conftest import get_error
 from tests.query_cost import count_calls
 
@@ -115,3 +118,35 @@ def test_the_subnets_of_a_router_must_not_overlap(api, last, connected):
         apply(api, **declare_router("r", *cidrs))
     with pytest.raises(cloud_file.CloudFileInvalid, match="overlaps with cidr"):
         apply(api, **declare_router("r", *cidrs, last))
+
+
+# -- security group rules ------------------------------------------------------------------------------------------
+
+
+def test_the_rules_of_a_cloud_file_take_linear_time(api):
+    def count(size):
+        rules = [{"protocol": "tcp", "port_range_min": n + 1, "port_range_max": n + 1} for n in range(size)]
+        return apply(api, security_groups=[{"name": f"{name}{size}", "rules": rules} for name in "ab"])
+
+    assert_linear(count)
+
+
+def test_the_rules_of_one_request_must_be_for_one_group(demo):
+    rules = [{"security_group_id": demo.make("security_group")["id"], "direction": "ingress"} for _ in range(2)]
+    response = demo.call("POST", "/security-group-rules", {"security_group_rules": rules})
+    assert get_error(response) == (400, "SecurityGroupNotSingleGroupRules")
+
+
+def test_a_transaction_knows_no_rule_that_it_has_removed(api):
+    caller = Caller(api, "pdemo", INTERNAL_ROLES)
+
+    def work(c):
+        group, remote = (crud.create_internal(c, caller, GROUP, {}) for _ in range(2))
+        body = {"security_group_id": group["id"], "direction": "ingress", "remote_group_id": remote["id"]}
+        delete_rule(c, caller, crud.create_internal(c, caller, RULE, body))
+        crud.create_internal(c, caller, RULE, body)
+        GROUP.delete(c, caller, remote)
+        crud.create_internal(c, caller, GROUP, {}, key=remote["id"])
+        crud.create_internal(c, caller, RULE, body)
+
+    crud.commit(caller, work)
