@@ -60,6 +60,7 @@ _COLUMNS: Mapping[str, Mapping[str, str | None]] = {
 _COMPARISONS = {"gt": operator.gt, "gte": operator.ge, "eq": operator.eq, "neq": operator.ne, "lt": operator.lt,
                 "lte": operator.le}  # fmt: skip
 _MAX_LITERAL = 16384
+_MAX_PATTERN_BYTES = 49_998  # SQLite refuses a LIKE pattern of more than 50,000, with its two wildcards
 _UNSTORABLE = re.compile(r"[\x00\ud800-\udfff]")  # the escapes of a literal can produce these
 
 
@@ -105,7 +106,7 @@ def _parse_filter(req: Request, resource: Resource, name: str) -> Conditions:
     if name in resource.filters:
         return resource.filters[name]([text])
     if name.endswith("~") and (column := _find_column(resource, _get_displayed(name[:-1]))) is not None:
-        is_text = isinstance(column.type, sa.String)
+        is_text = isinstance(column.type, sa.String) and len(text.encode()) <= _MAX_PATTERN_BYTES
         return Conditions((_contains(column),), {f"like_{column.name}": text}) if is_text else NOTHING
     if (column := _find_column(resource, name)) is None:
         return NOTHING
@@ -137,9 +138,11 @@ def _parse_literal(text: str) -> Any:
     if len(text) > _MAX_LITERAL or not text.lstrip().startswith(("{", "[", "(")):
         return None
     try:
-        return ast.literal_eval(text)
+        value = ast.literal_eval(text)
+        repr(value)  # a hexadecimal number can have too many digits to become text
     except (ValueError, TypeError, SyntaxError, MemoryError, OverflowError, RecursionError):
         return None
+    return value
 
 
 def parse_entries(text: str) -> dict[str, str] | None:

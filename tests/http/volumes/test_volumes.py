@@ -322,6 +322,14 @@ def test_a_filter_with_an_impossible_literal_matches_nothing(demo: Any, name: st
     assert demo.get(f"/volumes?{name}={quote(literal)}")["volumes"] == []
 
 
+@pytest.mark.parametrize(
+    "query", [f"status=[0x{'f' * 4000}]", "name~=" + "a" * 49_998, "name~=" + "a" * 49_999], ids=len
+)
+def test_a_very_long_filter_matches_nothing(admin: Any, query: str) -> None:
+    admin.make(name="a")
+    assert admin.get(f"/volumes?{query}")["volumes"] == []
+
+
 def test_a_copy_stays_in_the_zone_of_its_source(database: Any, demo: Any) -> None:
     compute = Mock(list_zones=lambda: ["az1", "az2"])
     demo = replace(demo, app=make_app(database, images=None, compute=compute))
