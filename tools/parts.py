@@ -65,7 +65,8 @@ class Part:
     def pytest(self) -> str:
         """The command that runs its tests. Paths that follow replace the part's own."""
         paths = " ".join(dict.fromkeys([*self.repeats, *self.paths])) or "tests"
-        return f'{PYTHON} -m pytest -o "testpaths={paths}" {self.select or f"--part {self.name}"}'
+        # Without the =, pytest takes a name such as `examples` for a path, and then loads no plugin that knows --part.
+        return f'{PYTHON} -m pytest -o "testpaths={paths}" {self.select or f"--part={self.name}"}'
 
     def format_command(self, arguments: str) -> str:
         """Return its shell command."""

@@ -183,6 +183,11 @@ def test_a_test_belongs_to_the_closest_part_that_provides_its_needs():
     assert [part.name for part in second_tier if "ci" not in part.groups] == ["guests-system"]
 
 
+@pytest.mark.integration
+def test_a_part_that_is_named_like_a_directory_finds_its_tests():
+    assert run_parts.list_test_modules(PARTS["examples"]) == {"tests/suites/test_examples.py"}
+
+
 def test_parts_overlap_only_within_the_cores_and_without_a_common_lock():
     servers, chaos, guests, slow = (PARTS[name] for name in ("servers", "chaos-fixed", "guests", "slow"))
     assert run_parts.find_next([chaos, guests], [servers], 3) is guests
