@@ -213,6 +213,7 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         starter_images=not has_own_images and (file is None or file.declared.defaults),
         declared_images=frozenset(image.name for image in file.declared.images) if file else frozenset(),
         starter_networks=twin is None and (file is None or file.keeps_default_networks),
+        multiattach_type=file is None or file.declared.multiattach_type,
         region=settings.region,
         cheap_hashes=settings.temporary,
     )

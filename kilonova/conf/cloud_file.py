@@ -211,9 +211,14 @@ class VolumeType(Located, kw_only=True, frozen=True):
 
 
 class Declarations(Located, kw_only=True, frozen=True):
-    """A whole cloud file. defaults: a new cloud also gets the usual flavors, images and networks."""
+    """A whole cloud file.
+
+    defaults: a new cloud also gets the usual flavors, images and networks.
+    multiattach_type: it gets the volume type `multiattach`. Files of 0.2.0 rely on that even without `defaults`.
+    """
 
     defaults: bool = True
+    multiattach_type: bool = True
     region: Name = DEFAULT_REGION
     zones: tuple[Name, ...] = ()
     hosts: tuple[Host, ...] = ()

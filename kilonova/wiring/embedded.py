@@ -82,6 +82,7 @@ class EmbeddedSettings:
     """The names of a cloud file's images, which take the place of starter images."""
     starter_networks: bool = True
     region: str = DEFAULT_REGION
+    multiattach_type: bool = True
     cheap_hashes: bool = False
     has_dataplane: bool = False
     """Whether a data plane implements the networks for QEMU guests (see `NetworkContext`)."""
@@ -305,6 +306,7 @@ class EmbeddedServices:
             files=files,
             image_service=image_client,
             auth_uri=self._identity.url,
+            multiattach_type=self.settings.multiattach_type,
         )
 
     def _create_compute_client(self, compute_url: str, username: str) -> ComputeCallbacks:

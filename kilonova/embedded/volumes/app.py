@@ -276,6 +276,7 @@ def make_app(
     auth_uri: str = "",
     files: FileBackend | None = None,
     image_service: ImageService | None = None,
+    multiattach_type: bool = True,
 ) -> AppWithEvents:
     """Set up the volume service's tables, default types and quota usage, and return its WSGI application.
 
@@ -283,10 +284,11 @@ def make_app(
     compute: receives events once the application is started; None if no servers can use the volumes.
     files: the backend that stores volume data; None for simulated volumes without data.
     image_service: finds images by name, and gets the images of volumes.
+    multiattach_type: a new service has the volume type `multiattach`.
     """
     open_tables(database, METADATA, "volumes")
     quotas.LIMITS.correct_usage(database)
-    volume_types.bootstrap(database)
+    volume_types.bootstrap(database, multiattach=multiattach_type)
     backend = files or SimulatedBackend()
     pool_migration.abort_interrupted(database, backend)
     on_sent = partial(server_events.mark_delivered, database)

@@ -36,12 +36,12 @@ _INITIAL_TYPES: tuple[tuple[str, str, dict[str, str]], ...] = (
 )
 
 
-def bootstrap(database: Database) -> None:
-    """Create the initial volume types if no type exists."""
+def bootstrap(database: Database, *, multiattach: bool = True) -> None:
+    """Create the default volume type, and optionally the type `multiattach`, if no type exists."""
 
     def work(c: Connection) -> None:
         if not types.any(c, {}):
-            for name, description, specs in _INITIAL_TYPES:
+            for name, description, specs in _INITIAL_TYPES if multiattach else _INITIAL_TYPES[:1]:
                 row = build_row(TYPE, {"name": name, "description": description, "extra_specs": specs})
                 types.insert(c, row | {"updated_at": row["created_at"]})
 

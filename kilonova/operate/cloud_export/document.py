@@ -24,7 +24,10 @@ _NEVER_COPIED: Final = (
 _FLAVOR_SIZES: Final = {name: name for name in ("vcpus", "ram", "disk", "swap")} | {
     "ephemeral": "OS-FLV-EXT-DATA:ephemeral"
 }
-_IMAGE_PROPERTIES: Final = ("architecture", "os_distro", "os_version", "os_type", "os_admin_user")
+_IMAGE_PROPERTIES: Final = (
+    *("architecture", "os_distro", "os_version", "os_type", "os_admin_user"),
+    *("hw_qemu_guest_agent", "os_require_quiesce"),  # they decide whether password changes and snapshots work
+)
 _IMAGE_DATA: Final = ("size", "checksum", "os_hash_algo", "os_hash_value", "self", "file", "schema")
 _VOLUME_SPECS: Final = ("multiattach", "RESKEY:availability_zones")
 _QUOTAS: Final = {
@@ -57,7 +60,7 @@ def export(session: Any, region: str | None, interface: str) -> tuple[str, list[
     if not access.project_id:
         raise CloudUnreadable(what="resources", reason="the credentials select no project")
     source.project_id, source.project_name = access.project_id, access.project_name
-    document = {"defaults": False} | prune(_read_sections(source, region))
+    document = {"defaults": False, "multiattach_type": False} | prune(_read_sections(source, region))
     warnings = [*source.list_warnings(), _NEVER_COPIED]
     text = "".join(f"# {line}\n" for line in (_HEADING, *warnings))
     text += yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=120)

@@ -97,7 +97,8 @@ def list_routers(source: Source, networks: list[Entry]) -> list[Entry]:
         if usable != routes:
             source.omit("some routes", "router", one)
         entries.append(entry | prune({"routes": usable}))
-        source.omit_others("router", one, ("admin_state_up", "tags", "external_gateway_info", "routes"))
+        repeated = ("enable_snat", "external_gateways" if len(one.get("external_gateways") or ()) == 1 else "")
+        source.omit_others("router", one, ("admin_state_up", "tags", "external_gateway_info", "routes", *repeated))
     return sort_by_name(entries)
 
 

@@ -119,9 +119,12 @@ def test_the_copy_answers_like_the_original(original, tmp_path):
     create_groups(demo, admin)
     demo.at("2.92").ok("POST", "/os-keypairs", {"keypair": {"name": "ci@example.org", "public_key": KEY}})
     own = {"visibility": "private", "protected": True, "tags": ["lts"], "os_distro": "debian", "min_ram": 64}
+    own["hw_qemu_guest_agent"] = "yes"
     create_image(original, build_empty_qcow2(3 * 2**28), name="mine", disk_format="qcow2", **own)
     kind = {"name": "wide", "extra_specs": {"multiattach": "<is> True"}}
     admin.ok("POST", "/types", {"volume_type": kind}, service=VOLUME)
+    (initial,) = (one for one in admin.get("/types", service=VOLUME)["volume_types"] if one["name"] == "multiattach")
+    admin.ok("DELETE", f"/types/{initial['id']}", service=VOLUME, status=202)
     admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"gigabytes_wide": 7}}, service=VOLUME)
     path = tmp_path / "cloud.yaml"
     assert command(original, "cloud-file", "-o", path) == 0
