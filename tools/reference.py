@@ -10,7 +10,6 @@ from __future__ import annotations
 import importlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -20,11 +19,6 @@ from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler import policy as scheduler_policy
 from kilonova.bus import calls
 from kilonova.compute.servers.actions import ACTIONS, ANY, NONE, Action
-from kilonova.conf.applications import APPLICATIONS, DECLARED
-from kilonova.conf.config_files import format_key
-from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS, GENERATED
-from kilonova.conf.option_classes import HARMLESS, LIBRARIES, find_entry
-from kilonova.conf.unsupported_options import KEYS, STOPPING, WARNING, Unsupported
 from kilonova.core import image_properties, states
 from kilonova.core.aliases import ALIASES, MOVED_MODULES
 from kilonova.core.metrics import Metric
@@ -43,6 +37,8 @@ from kilonova.workflows.engine.state_machine import flatten
 from kilonova.workflows.engine.step import DECLARATIONS, NOTHING, Step
 from tools.command_reference import render_commands
 from tools.interfaces.describe import public_names
+from tools.markdown_tables import Row, render_table
+from tools.option_reference import render_configuration, render_nova_options
 
 FOLDER = Path(__file__).parents[1] / "docs/reference"
 NOTICE = "<!-- Generated from the code by `make docs`. Changes made here are lost. -->"
@@ -59,8 +55,6 @@ SERVICES = (
     ("Volumes (embedded)", "/volume", "kilonova.embedded.volumes.app"),
 )
 """Title, URL prefix, and the module that lists the served operations in OPS and the unsupported ones in NOT_SERVED."""
-
-Row = Iterable[object]
 
 
 def render_pages() -> dict[str, str]:
@@ -259,63 +253,7 @@ def _format_step(step: Step[Any, Any]) -> Row:
     return f"`{step.name}`", undo, f"`{step.task_state}`" if step.task_state else "", step.why
 
 
-# -- configuration, policies, calls ----------------------------------------------------------------------------------
-
-
-def render_configuration() -> Iterator[str]:
-    """Yield the lines of configuration.md: all configuration options."""
-    yield "# Configuration"
-    yield ""
-    yield "Options of `kilonova.conf`, by group. Names and defaults are Nova's where the meaning is. Nova's other"
-    yield "options are listed in [Options of Nova](nova-options.md)."
-    for application, groups in APPLICATIONS.items():
-        yield from ("", f"## {application.capitalize()}")
-        for group, options in groups.items():
-            yield from ("", f"### [{group}]", "")
-            yield from render_table(("Option", "Type", "Default", "Meaning"), map(_format_option, options))
-
-
-def _format_option(option: Any) -> Row:
-    default = option.sample_default if option.sample_default is not None else option.default
-    default = "" if default is None or default == [] else f"`{default}`" if default != "" else "empty"
-    kind = str(option.type).split(" object")[0].strip("<").split("(")[0]
-    choices = list(getattr(option.type, "choices", None) or ())
-    meaning = option.help or ""
-    if choices:
-        meaning += " One of: " + ", ".join(f"`{choice}`" if choice else "empty" for choice in choices) + "."
-    return f"`{option.name}`", kind.lower(), default, meaning
-
-
-def render_nova_options() -> Iterator[str]:
-    """Yield the lines of nova-options.md: what becomes of the options of Nova that Kilonova does not declare."""
-    yield "# Options of Nova"
-    yield ""
-    yield "The options of Nova 34 besides those of the [configuration reference](configuration.md). See"
-    yield "[Use a nova.conf](../deploy/nova-conf.md) for how to check a file, and how to keep an unsupported option."
-    for title, rows in (("Options that stop a process", STOPPING), ("Options that cause a warning", WARNING)):
-        yield from ("", f"## {title}", "")
-        yield from render_table(("Option", "Accepted values", "Process", "In Kilonova"), map(_format_unsupported, rows))
-    others = [key for key in sorted(GENERATED) if key not in DECLARED and key not in KEYS]
-    for title, head, table in (("Harmless options", "Reason", HARMLESS), ("Read by libraries", "Library", LIBRARIES)):
-        found = {key: find_entry(table, key) for key in others if table is HARMLESS or not find_entry(HARMLESS, key)}
-        listed = ((entry, _format_keys(key for key in found if found[key] == entry)) for entry in table)
-        yield from ("", f"## {title}", "", *render_table((head, "Options"), (row for row in listed if row[1])))
-    yield from ("", "## Deprecated names", "")
-    renamed = ((old, new) for old, new in sorted(DEPRECATED_NAMES.items()) if new in DECLARED or new in KEYS)
-    yield from render_table(("Deprecated", "Current"), ([f"`{format_key(key)}`" for key in row] for row in renamed))
-
-
-def _format_unsupported(row: Unsupported) -> Row:
-    default = FACTS[row.key].get("default")
-    default = str(default).lower() if isinstance(default, bool) else default
-    accepted = row.accepted or ("unset" if default in (None, "", []) else f"`{default}`")
-    accepted = f"`{','.join(default)}`" if not row.accepted and default and isinstance(default, list) else accepted
-    return f"`{format_key(row.key)}`", accepted, ", ".join(row.processes), row.instead
-
-
-def _format_keys(keys: Iterable[str]) -> str:
-    groups = groupby((key.split(".") for key in keys), key=lambda pair: pair[0])
-    return "<br>".join(f"`[{group}]` {', '.join(name for _, name in pairs)}" for group, pairs in groups)
+# -- policies, calls -------------------------------------------------------------------------------------------------
 
 
 def render_policies() -> Iterator[str]:
@@ -493,15 +431,6 @@ def _format_aliases(aliases: Mapping[str, str]) -> str:
         f"`{name}`" if ".compatibility:" in now else f"`{name}` (now `{now.replace(':', '.')}`)"
         for name, now in sorted(aliases.items())
     )
-
-
-def render_table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:
-    """Yield the lines of a Markdown table, escaping `|` in cells."""
-    names = tuple(head)
-    yield "| " + " | ".join(names) + " |"
-    yield "|" + "---|" * len(names)
-    for row in rows:
-        yield "| " + " | ".join(" ".join(str(cell).replace("|", "\\|").split()) for cell in row) + " |"
 
 
 if __name__ == "__main__":
