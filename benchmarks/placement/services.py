@@ -157,6 +157,9 @@ def run_peer(environment: Path, directory: Path, database: str, fill: Callable[[
     programs = environment / "bin"
     command = [str(programs / "placement-manage"), "--config-file", str(file), "db", "sync"]
     subprocess.run(command, check=True, capture_output=True, timeout=300)
+    # The first start writes the standard names. Two workers that do so at once can fail, which ends gunicorn.
+    load = [str(programs / "python"), "-c", "import placement.wsgi.api"]
+    subprocess.run(load, check=True, capture_output=True, timeout=300, env={"OS_PLACEMENT_CONFIG_DIR": str(directory)})
     served = Process(
         "placement",
         [
@@ -180,7 +183,7 @@ def run_peer(environment: Path, directory: Path, database: str, fill: Callable[[
         served.says("Booting worker")
         url = f"http://127.0.0.1:{port}"
         service = Service("peer", url, "admin", (served.pid,), find_database_pids(database))
-        api = service.api()  # the peer creates the standard names itself at start-up
+        api = service.api()
         for path in (f"/resource_classes/{WIDE_CLASS}", *(f"/traits/{name}" for name in (*CUSTOM_TRAITS, *NETS))):
             api.call("PUT", path)
         fill()
