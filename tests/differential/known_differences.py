@@ -108,7 +108,6 @@ KNOWN = (
     Known(_NO_BODY, "", "headers.content-type", "application/json", "<missing>"),
     Known(_NO_BODY, "", "headers.content-type", "text/html; charset=UTF-8", "application/json"),
     Known("Text of error messages", "", r".*\.message|body", "<message>", "<message> … .*"),
-    Known("Text of error messages", "^POST /os-volumes: volume.availability_zone empty", "body.badRequest.message"),
     Known(_CASE, "in upper case|in another case|flavorRef padded", "status", "20.", "40[04]"),
     Known(
         _CASE,
