@@ -226,6 +226,8 @@ class User:
         if attached and self._chance.random() < 0.6:
             path = f"/servers/{server.id}/os-volume_attachments/{attached[0].id}"
             self._given(attached[0], "", self._ask("detach volume", "DELETE", path))
+            if "PAUSED" in server.may_be:  # its host refuses, unless a later hard reboot comes first
+                attached[0].may_be.add(server.id)
             return
         free = [volume for volume in self.volumes.values() if volume.may_be == {""}]
         volume = self._chance.choice(free) if free else self._new_volume()
