@@ -17,7 +17,7 @@ _NOT_IN_HEADERS: Final = re.compile("[^ -~]+")
 
 def to_url_segment(value: object) -> str:
     """Percent-encode a name or id as one segment of a URL's path."""
-    return quote(str(value), safe="")
+    return quote(str(value), safe="", errors="surrogatepass")  # the server refuses what is not UTF-8
 
 
 def to_url_path(wsgi_path: str) -> str:

@@ -42,3 +42,9 @@ def test_a_response_that_is_not_json_is_named(lab, monkeypatch):
     monkeypatch.setattr(lab_module, "_WITHOUT_PROXY", Mock(open=Mock(return_value=response)))
     with pytest.raises(LabError, match="/metrics is not JSON"):
         lab.inspect("/metrics")
+
+
+def test_a_name_that_is_not_unicode_is_left_to_the_server(lab, monkeypatch):
+    monkeypatch.setattr(Lab, "call", call := Mock())
+    lab.restore("\udcff")
+    call.assert_called_once_with("POST", "/snapshots/%ED%B3%BF/restore")
