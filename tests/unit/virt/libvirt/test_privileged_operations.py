@@ -69,6 +69,14 @@ def test_other_commands_are_refused(scope, run, command):
     run.assert_not_called()
 
 
+@pytest.mark.integration
+def test_output_that_is_not_utf8_is_returned(scope, tmp_path, monkeypatch):
+    (tmp_path / "umount").write_text("#!/bin/sh\nprintf 'b\\377sy' >&2\nexit 32\n")
+    (tmp_path / "umount").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert operations.run(scope, ["umount", f"{scope.mounts}/abc123"]) == (32, "", "b\ufffdsy")
+
+
 def test_access_is_granted_only_to_regular_files_in_the_directories_of_guests(scope, tmp_path):
     own, other = scope.instances / SERVER / "nvram.fd", tmp_path / "other"
     for path in (own, other):
