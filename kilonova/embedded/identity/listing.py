@@ -5,7 +5,6 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from functools import lru_cache
 from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
@@ -17,19 +16,19 @@ from kilonova.embedded.list_queries import EVERYTHING, Conditions, condition, ma
 from kilonova.embedded.resource import handlers, lists
 from kilonova.embedded.resource.definition import Caller, Page, Resource, Search, get_caller
 from kilonova.http.fields import Enum, Int, Param, Query, Str, Type
-from kilonova.sql.json_search import array_contains
 
-MAX_TAGS = 80
-"""Maximum number of tags on a project."""
 NOTHING = condition("test", sa.false())
 """A condition that no row matches."""
 _FALSE = ("False", "FALSE", "false", "0", "n", "N", "off", "OFF", "no")
 BOOLEAN = Enum("True", "TRUE", "true", "", "1", "y", "Y", "on", "ON", "yes", *_FALSE)
 """The type of a boolean filter."""
-# filter: (how the tests for its tags combine, whether the result is negated)
-TAG_FILTERS: dict[str, tuple[Callable[..., sa.ColumnElement[bool]], bool]] = {
-    "tags": (sa.and_, False), "tags-any": (sa.or_, False), "not-tags": (sa.and_, True), "not-tags-any": (sa.or_, True),
-}  # fmt: skip
+TAG_FILTERS: dict[str, Callable[[set[str], set[str]], bool]] = {
+    "tags": lambda named, own: named <= own,
+    "tags-any": lambda named, own: not named.isdisjoint(own),
+    "not-tags": lambda named, own: not named <= own,
+    "not-tags-any": lambda named, own: named.isdisjoint(own),
+}
+"""For each query parameter: whether a project matches, by the tags that the parameter names and its own."""
 _COMPARATORS: dict[str, Callable[[str, str], bool]] = {
     "contains": operator.contains, "startswith": str.startswith, "endswith": str.endswith,
 }  # fmt: skip
@@ -72,30 +71,17 @@ def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
 def _build_condition(resource: Resource, name: str, texts: Sequence[str]) -> Conditions:
     if name in resource.filters:
         return resource.filters[name](texts)
-    if name in TAG_FILTERS:
-        return _build_tag_condition(resource, name, set(texts[0].split(",")))
-    if name not in resource.columns:
+    if name in TAG_FILTERS or name not in resource.columns:
         return EVERYTHING
     values = {is_true(text) if name == "enabled" else text for text in texts}
     return match_columns({name: values.pop()}) if len(values) == 1 else NOTHING
 
 
-def _build_tag_condition(resource: Resource, name: str, tags: set[str]) -> Conditions:
-    if len(tags) > MAX_TAGS:
-        return NOTHING
-    values = {f"{name.replace('-', '_')}_{index}": tag for index, tag in enumerate(tags)}
-    return condition("test", _build_tag_test(resource.rows.table.c.tags, name, tuple(values)), **values)
-
-
-@lru_cache
-def _build_tag_test(column: sa.Column[Any], name: str, parameters: tuple[str, ...]) -> sa.ColumnElement[bool]:
-    combine, negated = TAG_FILTERS[name]
-    test = combine(*(array_contains(column, sa.bindparam(parameter, type_=sa.String)) for parameter in parameters))
-    return sa.or_(column.is_(None), sa.not_(test)) if negated else test
-
-
 def _iter_inexact_tests(req: Request) -> Iterator[Callable[[Row], bool]]:
-    """Yield a test for each filter such as `name__contains`. The prefix `i`, as in `icontains`, ignores the case."""
+    """Yield a test for each tag filter, and each such as `name__contains`. An `i`, as in `icontains`, ignores case."""
+
+    def build_tag_test(name: str, named: set[str]) -> Callable[[Row], bool]:
+        return lambda document: TAG_FILTERS[name](named, set(document["tags"]))
 
     def build_test(name: str, comparator: str, text: str) -> Callable[[Row], bool]:
         compare, fold = _COMPARATORS[comparator.removeprefix("i")], str.lower if comparator[0] == "i" else str
@@ -106,6 +92,8 @@ def _iter_inexact_tests(req: Request) -> Iterator[Callable[[Row], bool]]:
         name, _, comparator = key.partition("__")
         if name in filters and comparator.removeprefix("i") in _COMPARATORS:
             yield from (build_test(name, comparator, text) for text in set(texts))
+        elif key in filters and key in TAG_FILTERS:
+            yield build_tag_test(key, set(texts[0].split(",")))
 
 
 def render_page(req: Request, resource: Resource, documents: list[Row], page: Page) -> Row:

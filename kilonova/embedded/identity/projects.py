@@ -21,7 +21,7 @@ from kilonova.embedded.identity.api_conventions import (
     not_found_factory,
 )
 from kilonova.embedded.identity.delegation import remove_trusts
-from kilonova.embedded.identity.listing import BOOLEAN, MAX_TAGS, TAG_FILTERS, build_query, list_resources
+from kilonova.embedded.identity.listing import BOOLEAN, TAG_FILTERS, build_query, list_resources
 from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.options import OPTIONS, check_mutable, merge_options
 from kilonova.embedded.identity.policy import authorize_in_domain
@@ -33,7 +33,7 @@ from kilonova.sql.connection import Connection
 
 DOMAIN_ID = Attribute("domain_id", ID)
 TAGS = Attribute(
-    "tags", Arr(Str(1, 255, pattern="^[^,/]*$"), max=MAX_TAGS, unique=True), [], get=lambda row, req: row["tags"] or []
+    "tags", Arr(Str(1, 255, pattern="^[^,/]*$"), max=80, unique=True), [], get=lambda row, req: row["tags"] or []
 )
 SHORT_NAME = replace(NAME, max=64)
 QUERY = build_query(

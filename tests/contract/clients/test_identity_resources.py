@@ -182,6 +182,10 @@ def test_projects_are_filtered_by_tags(admin):
     expected = {"tags": [both], "tags-any": [both, one], "not-tags": [one, none], "not-tags-any": [none]}
     for name, keys in expected.items():
         assert admin.ids(f"/projects?domain_id={domain}&{name}=a,b") == sorted(keys), name
+    many = ",".join(["a", *map(str, range(100))])  # more than a project can have
+    expected = {"tags": [], "tags-any": [both, one], "not-tags": [both, one, none], "not-tags-any": [none]}
+    for name, keys in expected.items():
+        assert admin.ids(f"/projects?domain_id={domain}&{name}={many}") == sorted(keys), name
 
 
 def test_a_role_of_a_domain_is_listed_and_assigned_only_there(admin, user):
