@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import lzma
 import re
+import sqlite3
 from collections.abc import Iterator, Set
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from kilonova.cmd.main import main
+from kilonova.core import clock
 from tests.support.compute_client import ComputeClient
 from tests.support.resources import IMAGE, NETWORK, VOLUME, act, delete, image, wait_for_status, wait_for_volume_status
 from tests.support.waiting import wait_until
@@ -42,8 +45,11 @@ class Opened:
 
 
 @contextmanager
-def open_release(release: str, place: Path) -> Iterator[Opened]:
+def open_release(release: str, place: Path, expired_for: timedelta = timedelta(days=1)) -> Iterator[Opened]:
+    """Start the cloud of a release. expired_for: the time since its tokens expired, whatever the archive's age."""
     expected = unpack(release, place)
+    with closing(sqlite3.connect(place / "state/databases/identity.db")) as identity, identity:
+        identity.execute("UPDATE identity_tokens SET expires_at = ?", [(clock.utcnow() - expired_for).isoformat(" ")])
     with up(place / "state") as cloud:
         yield Opened(cloud.login("demo"), cloud.login("admin"), expected)
 
@@ -179,6 +185,16 @@ def test_work_is_finished_and_everything_can_be_used_and_deleted(own: Opened) ->
     demo.ok("DELETE", f"/snapshots/{made['snapshot']}", service=VOLUME)
     ports = own.admin.get("/ports", service=NETWORK)["ports"]
     assert [port for port in ports if port["device_owner"].startswith("compute:")] == []
+
+
+def test_uploads_are_undone_if_their_token_expired_more_than_two_days_ago(tmp_path: Path) -> None:
+    with open_release("9cb1806", tmp_path, expired_for=timedelta(days=3)) as old:
+        work = old.expected["work"]
+        for name in ("shelved", "imaged", "built"):
+            wait_for_status(old.demo, work[name], "ACTIVE", 60)
+        wait_until(lambda: old.demo.status("GET", f"/images/{work['copy']}", service=IMAGE) == 404, 60)
+        act(old.demo, work["shelved"], "shelve")
+        wait_for_status(old.demo, work["shelved"], "SHELVED_OFFLOADED", 60)
 
 
 @pytest.mark.parametrize("release", WITH_ALL_FILES)
