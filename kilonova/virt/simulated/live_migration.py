@@ -24,6 +24,7 @@ from kilonova.virt.simulated.settings import MigrationLink
 from kilonova.virt.simulated.store import Guest, GuestStore
 
 _MIB: Final = 2**20
+_MAX_BYTES: Final = 2**63 - 1  # the most that the columns of a migration hold
 _ON: Final = (states.RUNNING, states.POWER_PAUSED)
 
 
@@ -215,10 +216,11 @@ def _compute_progress(before: Amounts, seconds: float, link: MigrationLink, *, r
     disk = min(sent, before.disk_remaining)
     clean = max(0.0, 1 - link.dirty_rate / link.speed) if running and link.speed else 1.0
     gained = min(before.memory_remaining, int((sent - disk) * clean))
+    copied = int(gained / clean) if clean else sent - disk
     return replace(
         before,
         disk_processed=before.disk_processed + disk,
         disk_remaining=before.disk_remaining - disk,
-        memory_processed=before.memory_processed + (int(gained / clean) if clean else sent - disk),
+        memory_processed=min(before.memory_processed + copied, _MAX_BYTES),
         memory_remaining=before.memory_remaining - gained,
     )

@@ -31,6 +31,7 @@ class Hosts:
     def __init__(self, source: SimulatedDriver, destination: SimulatedDriver, settings: AgentSettings) -> None:
         self.source, self.destination, self.settings, self.clock = source, destination, settings, AdjustableClock()
         self.phases: dict[str, str] = {}
+        self.amounts: dict[str, Any] = {}
         self.restart_agent()
 
     def restart_agent(self) -> None:
@@ -39,6 +40,7 @@ class Hosts:
     def cast(self, _row: Any, message: Any) -> None:
         if isinstance(message, ProgressReport):
             self.phases[message.migration] = message.progress.phase
+            self.amounts[message.migration] = message.progress.amounts
 
     def prepare(self, name: str, host: str = HERE, block: bool | None = None) -> Migrate:
         spec = GuestSpec(ids.new_uuid(), name, name, "p", "u", 1, 1024, 1)
@@ -104,6 +106,13 @@ def test_a_migration_that_does_not_converge_is_aborted_at_its_time_limit(make: M
     with pytest.raises(MigrationAborted):
         hosts.look(asked)
     assert hosts.source.guest(HERE, asked.ticket.server).power_state == states.RUNNING
+
+
+def test_the_count_of_copied_memory_fits_the_database_after_a_long_time(make: Make) -> None:
+    hosts = make(MigrationLink(speed=100_000, dirty_rate=100_000), live_migration_completion_timeout=0)
+    asked = hosts.prepare("m")
+    assert [hosts.look(asked, after) for after in (0, 10**9)] == [None] * 2
+    assert hosts.amounts["m"].memory_processed == 2**63 - 1
 
 
 def test_the_time_limit_can_force_it_to_complete(make: Make) -> None:
