@@ -385,6 +385,8 @@ def _find_repeated(kind: str, entries: Iterable[tuple[str, Located]], key: str =
 def _check_network(network: Network) -> Mistakes:
     if network.gateway and (network.external or not network.subnets):
         yield network, "gateway", "only a network that has subnets and is not external can have a gateway"
+    if network.is_default and not network.external:
+        yield network, "is_default", "only an external network can be the default one"
     ranges = []
     for subnet in network.subnets:
         if subnet.no_gateway and subnet.gateway_ip:

@@ -20,6 +20,8 @@ from kilonova.core import yaml_documents
 from kilonova.core.text_files import FileInvalid, find_odd_space
 
 _FLAGS: Final = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+_PLAIN_TAG: Final = re.compile(r"tag:yaml\.org,2002:(null|bool|int|float|timestamp|str|seq|map|merge|value)")
+"""The tags that PyYAML gives to values without one. Any other would have no effect."""
 
 
 class Located(msgspec.Struct, kw_only=True, frozen=True):
@@ -67,7 +69,7 @@ class _Reader:
         return FileInvalid(self._name, node.start_mark.line + 1, cause)
 
     def read(self, node: yaml.Node, kind: Any, key: str, lines: dict[str, int], unit: str | None = None) -> Any:
-        if not node.tag.startswith("tag:yaml.org"):
+        if not _PLAIN_TAG.fullmatch(node.tag):
             raise self._fail(node, f"quote the value of {key}, which starts with an exclamation mark")
         lines[key] = node.start_mark.line + 1
         if isinstance(kind, inspect.UnionType):
@@ -144,7 +146,7 @@ class _Reader:
         merged: dict[str, tuple[yaml.Node, yaml.Node]] = {}
         own: dict[str, tuple[yaml.Node, yaml.Node]] = {}
         for key, value in node.value:
-            if not isinstance(key, yaml.ScalarNode) or "\0" in key.value:
+            if not isinstance(key, yaml.ScalarNode) or "\0" in key.value or not _PLAIN_TAG.fullmatch(key.tag):
                 raise self._fail(key, "a key must be text")
             if key.tag == "tag:yaml.org,2002:merge":
                 for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:

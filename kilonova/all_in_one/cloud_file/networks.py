@@ -41,18 +41,22 @@ def check(api: NetworkContext, file: CloudFile, projects: dict[str, str]) -> Non
 
 
 def _write(writer: Writer) -> None:
-    file, implied = writer.file, []
+    file, implied, without_pools = writer.file, [], []
     security_groups.write(writer)
     for network in sorted(file.declared.networks, key=lambda one: not one.is_default):
         with blame(file, network):
             row = _ensure_network(writer, network)
         subnets = _ensure_subnets(writer, network, row)
+        without_pools += [key for key, one in zip(subnets, network.subnets, strict=True) if one.allocation_pools == ()]
         if network.gateway:
             name, lines = f"{network.name[:248]}-router", {"": network.get_line("gateway") or 1}
             router = Router(name=name, gateway=network.gateway, subnets=tuple(subnets), lines=lines)
             implied.append((router, row["project_id"]))
     for router, owner in (*implied, *((one, writer.get_owner(one, one.project)) for one in file.declared.routers)):
         _ensure_router(writer, router, owner)
+    # Neutron gives a new subnet the whole range for an empty list, and a router's gateway needs an address from it.
+    for key in without_pools:
+        writer.update(SUBNET, crud.fetch(writer.c, writer.caller, SUBNET, key), {"allocation_pools": []})
 
 
 def _ensure_network(writer: Writer, network: Network) -> Row:

@@ -19,7 +19,7 @@ _NEVER_COPIED: Final = (
     "Never copied: hosts and aggregates; servers and server groups; ports, floating IPs and load balancers; volumes "
     "and snapshots; QoS and RBAC policies, subnet pools and address groups; the zones of networks and volumes; hidden "
     "images, other projects' community images and all image data; users, domains and other projects; the ids of "
-    "projects, volume types and rules; the project's description and tags."
+    "projects, volume types and rules; the project's description and tags; extra specs that the user cannot see."
 )
 _FLAVOR_SIZES: Final = {name: name for name in ("vcpus", "ram", "disk", "swap")} | {
     "ephemeral": "OS-FLV-EXT-DATA:ephemeral"

@@ -24,7 +24,7 @@ _SUBNET: Final[Entry] = {
     "gateway_ip": None,
     "enable_dhcp": None,
     "dns_nameservers": [],
-    "allocation_pools": [],
+    "allocation_pools": None,
     "host_routes": [],
     "ipv6_address_mode": None,
     "ipv6_ra_mode": None,
@@ -63,7 +63,8 @@ def list_networks(source: Source) -> list[Entry]:
             source.omit("the hidden subnets", "network", one)
             ranges = ranges or ([{"cidr": str(next(hidden))}] if external else [])
         entries.append(entry | get_changed(one, **_NETWORK) | prune({"subnets": ranges}))
-        source.omit_others("network", one, (*_NETWORK, "router:external", "is_default", "subnets"))
+        handled = (*_NETWORK, "router:external", "subnets", "is_default" if external else "")
+        source.omit_others("network", one, handled)
     return sort_by_name(entries)
 
 

@@ -45,12 +45,14 @@ def create_networks(demo, admin):
     create(demo, "subnet", network_id=dual, ip_version=6, name="six", cidr="fd00:5::/64", **modes)
     off = create(demo, "network", name="off", admin_state_up=False, vlan_transparent=True)
     isolated = {"gateway_ip": None, "enable_dhcp": False, "service_types": ["compute:nova"]}
-    create(demo, "subnet", network_id=off, ip_version=4, name="isolated", cidr="10.6.0.0/24", **isolated)
+    isolated = create(demo, "subnet", network_id=off, ip_version=4, name="isolated", cidr="10.6.0.0/24", **isolated)
     create(admin, "network", name="theirs", shared=True)
     gateway = {"network_id": public["id"], "enable_snat": False}
     router = create(admin, "router", name="edge", project_id=demo.project, external_gateway_info=gateway)
     demo.ok("PUT", f"/routers/{router}/add_router_interface", {"subnet_id": four}, service=NETWORK)
     demo.ok("PUT", f"/routers/{router}", {"router": {"routes": routes}}, service=NETWORK)
+    for subnet in (isolated, *public["subnets"]):
+        admin.ok("PUT", f"/subnets/{subnet}", {"subnet": {"allocation_pools": []}}, service=NETWORK)
 
 
 def create_groups(demo, admin):
@@ -139,6 +141,7 @@ def test_the_command_names_what_it_leaves_out(original, tmp_path, capsys):
     demo, admin = original.demo, original.admin
     policy = admin.ok("POST", "/qos/policies", {"policy": {"name": "q", "shared": True}}, service=NETWORK)["policy"]
     network = create(demo, "network", name="backend", qos_policy_id=policy["id"], description="hunter2")
+    admin.ok("PUT", f"/networks/{network}", {"network": {"is_default": True}}, service=NETWORK)
     subnet = create(demo, "subnet", network_id=network, ip_version=4, cidr="10.6.0.0/24")
     port = create(demo, "port", network_id=network, fixed_ips=[{"ip_address": "10.6.0.9"}])
     router = create(demo, "router", name="inner")
@@ -153,7 +156,7 @@ def test_the_command_names_what_it_leaves_out(original, tmp_path, capsys):
     assert command(original, "cloud-file", "-o", path) == 0
     said, text = capsys.readouterr().err, path.read_text()
     for part in (
-        "description, qos_policy_id of the network backend",
+        "description, is_default, qos_policy_id of the network backend",
         f"the exact name of the subnet {subnet}",
         "the interface 10.6.0.9, some routes of the router inner",
         "the rules for address groups or for other projects' groups of the security group web",
