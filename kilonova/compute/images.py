@@ -51,10 +51,10 @@ class OffsetUnsupported(Invalid):
 
 
 class FlavorTooSmall(Invalid):
-    """The image needs more memory or disk than the flavor has."""
+    """The image needs more memory or disk than the flavor or the root volume has."""
 
     code = "flavor_too_small"
-    message = "Flavor's {what} is too small for image {image}: it needs {need}, there is {has}."
+    message = "{what} is too small for image {image}: it needs {need}, there is {has}."
 
 
 def to_spec(record: dict[str, Any]) -> ImageSpec:
@@ -196,16 +196,18 @@ def check_use(image: ImageSpec, *, is_bfv: bool, resized: bool) -> None:
         raise ImageUnusable(image=image.id, why="has automatic disk configuration (OS-DCF:diskConfig=AUTO) disabled")
 
 
-def check_fits(image: ImageSpec, flavor: FlavorSpec, *, root_gb: int | None) -> None:
+def check_fits(image: ImageSpec, flavor: FlavorSpec, *, root_gb: int | None, is_bfv: bool = False) -> None:
     """Raise FlavorTooSmall if the image needs more memory or root disk. root_gb: in GiB; None skips the disk."""
-    if image.min_ram > flavor.memory_mb:
-        raise FlavorTooSmall(what="memory", image=image.id, need=f"{image.min_ram} MiB", has=f"{flavor.memory_mb} MiB")
+    if flavor.memory_mb < image.min_ram:
+        need, has = f"{image.min_ram} MiB", f"{flavor.memory_mb} MiB"
+        raise FlavorTooSmall(what="Flavor's memory", image=image.id, need=need, has=has)
     if not root_gb:  # a root disk of 0 GiB is made as large as the image
         return
+    what = "The root volume" if is_bfv else "Flavor's disk"
     if image.min_disk > root_gb:
-        raise FlavorTooSmall(what="disk", image=image.id, need=f"{image.min_disk} GiB", has=f"{root_gb} GiB")
+        raise FlavorTooSmall(what=what, image=image.id, need=f"{image.min_disk} GiB", has=f"{root_gb} GiB")
     if image.size > root_gb * GIB:
-        raise FlavorTooSmall(what="disk", image=image.id, need=f"{image.size} bytes", has=f"{root_gb} GiB")
+        raise FlavorTooSmall(what=what, image=image.id, need=f"{image.size} bytes", has=f"{root_gb} GiB")
 
 
 def build_system_metadata(image: ImageSpec) -> dict[str, Any]:

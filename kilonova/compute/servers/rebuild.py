@@ -196,7 +196,8 @@ def _check_image(
         raise CertificatesUnsupported
     flavor = msgspec.convert(server.flavor, FlavorSpec)
     images.check_use(image, is_bfv=is_bfv, resized=body.get("OS-DCF:diskConfig") == "AUTO")
-    images.check_fits(image, flavor, root_gb=_get_root_device(devices).volume_size if is_bfv else flavor.root_gb)
+    root_gb = _get_root_device(devices).volume_size if is_bfv else flavor.root_gb
+    images.check_fits(image, flavor, root_gb=root_gb, is_bfv=is_bfv)
     flavor_image_validation.check(flavor, image, api.settings.pci_aliases, strict=server.strict_hardware)
     if other:
         size = (flavor.vcpus, flavor.memory_mb, flavor.extra_specs)

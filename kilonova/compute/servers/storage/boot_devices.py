@@ -83,7 +83,7 @@ def from_request(
     is_bfv = boots_from_volume(devices)
     boot_image = source or _get_image_from_volume(api, ctx, root, volumes)
     if boot_image is not None:
-        check_fits(boot_image, flavor, root_gb=root.volume_size if is_bfv else flavor.root_gb)
+        check_fits(boot_image, flavor, root_gb=root.volume_size if is_bfv else flavor.root_gb, is_bfv=is_bfv)
     return BootDevices(devices, is_bfv, boot_image, choose_zone(api.settings, zone, volumes.values()))
 
 

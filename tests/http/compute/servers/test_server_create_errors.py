@@ -140,3 +140,11 @@ def test_a_group_must_be_there(demo: ComputeClient) -> None:
     server = {"name": "refused", "flavorRef": "42", "imageRef": image(demo), "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {"group": UNKNOWN}}
     assert UNKNOWN in demo.at("2.37").refused(400, "POST", "/servers", body)
+
+
+def test_the_error_names_the_disk_that_is_too_small(demo: ComputeClient, made: dict[str, str]) -> None:
+    client, server = demo.at("2.37"), {"name": "refused", "flavorRef": "1", "networks": "none"}
+    local = server | {"imageRef": made["large"]}
+    assert "Flavor's disk is too small" in client.refused(400, "POST", "/servers", {"server": local})
+    on_volume = server | {"block_device_mapping_v2": [DISK | {"uuid": made["large"]}]}
+    assert "The root volume is too small" in client.refused(400, "POST", "/servers", {"server": on_volume})
