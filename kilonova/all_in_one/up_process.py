@@ -157,6 +157,9 @@ def _load_conf(settings: AllInOneSettings) -> Any:
     for key, value in (_DEFAULTS | build_console_url_options(settings.base_url)).items():
         group, _, name = key.rpartition(".")
         conf.set_default(name, value, group or None)
+    notifier = conf.oslo_messaging_notifications
+    if notifier.transport_url or not set(notifier.driver) - {"", "noop"}:
+        conf.set_override("transport_url", None)  # only notifications use a broker; the review then names the option
     if settings.use_qemu:
         from kilonova.all_in_one import qemu_guests
 

@@ -149,4 +149,8 @@ def _check_notifications(conf: Any) -> None:
 def _check_database(conf: Any, group: str) -> None:
     if database_urls.is_configured(conf, group):
         url = database_urls.get_embedded_url(conf, "identity") if group == "embedded" else conf[group].connection
-        urls.parse(url)
+        try:
+            urls.create_engine(urls.parse(url)).dispose()
+        except urls.DatabaseUrlInvalid as error:
+            if not isinstance(error.__cause__, ModuleNotFoundError):  # the services may have a driver that is not here
+                raise

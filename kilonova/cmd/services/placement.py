@@ -112,6 +112,7 @@ def _load_conf(arguments: argparse.Namespace) -> Any:
         running = shlex.split((state_dir.read_process_info(path) or {}).get("config_options", ""))
         files, overrides = given or [Path(name) for name in running[1::2]], {"state_path": str(path / "databases")}
     conf = load(files, overrides, application="placement", warn=False)
+    config_options.warn_of_unknown_options(arguments, conf)
     creates = arguments.action == "import" and arguments.state_dir is None
     if not (creates or conf.placement_database.connection or (Path(conf.state_path) / "placement.db").exists()):
         raise PlacementDatabaseNotFound(path=conf.state_path)

@@ -35,9 +35,22 @@ def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
     from kilonova.conf.load import load as read
 
     try:
-        return read(list_files(arguments), application=application, warn=False)
+        conf = read(list_files(arguments), application=application, warn=False)
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
+    warn_of_unknown_options(arguments, conf)
+    return conf
+
+
+def warn_of_unknown_options(arguments: argparse.Namespace, conf: Any) -> None:
+    """Print a warning for each unknown option, once per command. With a misspelled `connection`, it uses SQLite."""
+    from kilonova.conf.review import review
+
+    if not getattr(arguments, "config_reviewed", False):
+        arguments.config_reviewed = True
+        for finding in review(conf, ()).findings:
+            if finding.result == "unknown":
+                print_notice(f"Warning: {finding.message}")
 
 
 def load_existing(arguments: argparse.Namespace) -> Any:

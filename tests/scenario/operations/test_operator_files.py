@@ -20,6 +20,7 @@ use_journal = true
 record = file
 ignored_options = record
 state_path = /var/lib/nova
+transport_url = rabbit://127.0.0.1:1/
 [libvirt]
 images_type = lvm
 [quota]
@@ -63,11 +64,12 @@ def no_other_cloud(monkeypatch):
 @pytest.mark.integration
 def test_the_terminal_shows_what_has_no_effect(cloud):
     text = "\n".join(cloud.lines).replace(f"{cloud.state_dir.parent}/", "")
-    assert "Warning: nova.conf:8: [libvirt] images_type = lvm is not supported" in text
-    assert "Warning: nova.conf:10: [quota] coers is unknown" in text
-    assert 'Warning: nova.conf:20: [pci] device_spec {"vendor_id":"1af4"} matches no device' in text
+    assert "Warning: nova.conf:9: [libvirt] images_type = lvm is not supported" in text
+    assert "Warning: nova.conf:11: [quota] coers is unknown" in text
+    assert 'Warning: nova.conf:21: [pci] device_spec {"vendor_id":"1af4"} matches no device' in text
     assert text.count("Warning: policy.yaml:1: The rule os_compute_api:server:create is unknown") == 1
-    assert "Note: These options have no effect here: [DEFAULT] record, [DEFAULT] state_path, [keystone_" in text
+    unused = "[DEFAULT] record, [DEFAULT] state_path, [DEFAULT] transport_url, [keystone_"
+    assert f"Note: These options have no effect here: {unused}" in text
     assert cloud.said() == ""
 
 

@@ -459,3 +459,13 @@ def test_a_command_creates_no_databases_where_nothing_is_configured(tmp_path, mo
     monkeypatch.setattr("kilonova.conf.groups.default.STATE_PATH.default", str(tmp_path / "state"))
     assert "No database is configured" in cli(words.split(), code=1).err
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("words", ["db sync", "placement db sync", "cell list_cells", "placement audit"])
+def test_a_misspelled_option_gets_one_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str], words: str) -> None:
+    conf = tmp_path / "nova.conf"
+    conf.write_text(f"[DEFAULT]\nstate_path = {tmp_path}\n[api_database]\nconection = mysql://me:hidden@127.0.0.1/a\n")
+    main([*words.split(), "--config-file", str(conf)])
+    said = capsys.readouterr().err
+    assert said.count(f"Warning: {conf}:4: [api_database] conection is unknown and has no effect") == 1, said
+    assert "hidden" not in said
