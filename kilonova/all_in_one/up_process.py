@@ -16,6 +16,7 @@ from typing import Any
 from kilonova.all_in_one.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
 from kilonova.all_in_one.process_wide_objects import SharedResources
 from kilonova.all_in_one.resettable_cloud import CloudNotRunning, ReplaceableCloud
+from kilonova.bus import notifications
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.config_files import read_assignments
 from kilonova.conf.load import ConfigError, load
@@ -157,9 +158,9 @@ def _load_conf(settings: AllInOneSettings) -> Any:
     for key, value in (_DEFAULTS | build_console_url_options(settings.base_url)).items():
         group, _, name = key.rpartition(".")
         conf.set_default(name, value, group or None)
-    notifier = conf.oslo_messaging_notifications
-    if notifier.transport_url or not set(notifier.driver) - {"", "noop"}:
-        conf.set_override("transport_url", None)  # only notifications use a broker; the review then names the option
+    if conf.oslo_messaging_notifications.transport_url or not notifications.is_enabled(conf):
+        # Only notifications use a broker. An overridden option is listed among those that have no effect.
+        conf.set_override("transport_url", None)
     if settings.use_qemu:
         from kilonova.all_in_one import qemu_guests
 

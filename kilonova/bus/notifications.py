@@ -139,12 +139,17 @@ class Notifications:
             self._sender = None
 
 
+def is_enabled(conf: Any) -> bool:
+    """Return whether the configuration names a notification driver other than `noop`."""
+    return bool(set(conf.oslo_messaging_notifications.driver) - {"", "noop"})
+
+
 def from_conf(conf: Any) -> Notifications:
     """Create the notification queue from `[notifications]` and `[oslo_messaging_notifications]`.
 
     Raises ConfigError for an invalid option.
     """
-    if not set(conf.oslo_messaging_notifications.driver) - {"", "noop"}:
+    if not is_enabled(conf):
         return Notifications(None)
     from kilonova.bus import oslo_notifier
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from kilonova.agent import hardware
 from kilonova.agent.settings import AgentSettings
+from kilonova.bus import notifications
 from kilonova.clients.fencing import FileFencing
 from kilonova.compute import settings as compute
 from kilonova.compute.servers.password_encryption import PasswordCipher
@@ -140,7 +141,7 @@ def _check_transport(conf: Any) -> None:
 
 
 def _check_notifications(conf: Any) -> None:
-    if set(conf.oslo_messaging_notifications.driver) - {"", "noop"}:
+    if notifications.is_enabled(conf):
         from kilonova.bus import oslo_notifier
 
         oslo_notifier.build_notifier_options(conf)

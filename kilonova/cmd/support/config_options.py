@@ -43,7 +43,10 @@ def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
 
 
 def warn_of_unknown_options(arguments: argparse.Namespace, conf: Any) -> None:
-    """Print a warning for each unknown option, once per command. With a misspelled `connection`, it uses SQLite."""
+    """Print a warning for each unknown option, once per command.
+
+    Otherwise, a misspelled `connection` would silently select the default SQLite database.
+    """
     from kilonova.conf.review import review
 
     if not getattr(arguments, "config_reviewed", False):

@@ -81,6 +81,10 @@ def test_the_terminal_shows_what_has_no_effect(cloud):
         ("[oslo_policy]\npolicy_file = none.yaml", "[oslo_policy] policy_file names none.yaml, which does not exist"),
         ("[DEFAULT]\nreserved_huge_pages = node:0,size:2MB,count:many", "[DEFAULT] reserved_huge_pages node:0,"),
         ("[compute]\ncpu_shared_set = 0-3;5", "[compute] cpu_shared_set cannot be used"),
+        (
+            "[DEFAULT]\ntransport_url = rabbit://127.0.0.1:x/\n[oslo_messaging_notifications]\ndriver = messagingv2",
+            "transport_url cannot be used",
+        ),
     ],
 )
 def test_a_cloud_that_cannot_start_gives_the_line(tmp_path, text, cause):
