@@ -26,6 +26,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
 
 _EXTENSIONS_CACHE_S = 600.0
+_DEFAULT_GROUP, _MAX_DEFAULT_GROUPS = "default", 50_000
 _FILTER_BYTES = 3500
 """The longest query for the values of one filter. uWSGI refuses a request line of 4 KiB, most proxies one of 8 KiB."""
 
@@ -116,6 +117,8 @@ class Network(Protocol):
 
     def list_security_groups(self, project_id: str | None = None, **filters: Any) -> list[Doc]: ...
 
+    def get_security_group_names(self, ids: Iterable[str]) -> dict[str, str]: ...
+
     def create_security_group(self, body: Doc) -> Doc: ...
 
     def update_security_group(self, group: str, body: Doc) -> Doc: ...
@@ -147,6 +150,7 @@ class HttpNetwork:
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
         self._extensions: tuple[float, frozenset[str]] = (float("-inf"), frozenset())
+        self._default_groups: set[str] = set()
 
     def as_user(self, ctx: Context | None) -> Self:
         """Return a client that uses the user's own token, if the request context has one."""
@@ -262,6 +266,19 @@ class HttpNetwork:
         project_id: only this project's groups; Neutron creates its `default` group on first use.
         """
         return self._list("security-groups", filters if project_id is None else {**filters, "tenant_id": project_id})
+
+    def get_security_group_names(self, ids: Iterable[str]) -> dict[str, str]:
+        """Return the current names of the security groups that ports have, by id. An unknown group is left out.
+
+        Neutron lets nobody rename a group `default`, so it is asked only once about each of those.
+        """
+        wanted = set(ids)
+        names = dict.fromkeys(wanted & self._default_groups, _DEFAULT_GROUP)
+        groups = self.list_security_groups(id=sorted(wanted - names.keys()), fields=["id", "name"])
+        if len(self._default_groups) > _MAX_DEFAULT_GROUPS:
+            self._default_groups = set()
+        self._default_groups.update([group["id"] for group in groups if group["name"] == _DEFAULT_GROUP])
+        return names | {group["id"]: group["name"] for group in groups}
 
     def create_security_group(self, body: Doc) -> Doc:
         """Create a security group. Raises QuotaExceeded."""

@@ -134,15 +134,14 @@ def _load_security_groups(api: ApiContext, ctx: Context, server_list: Sequence[S
         return {}
     try:
         ports = _list_ports(api, with_ports)
-        ids = sorted({group for port in ports for group in port.get("security_groups") or ()})
-        groups = api.network.list_security_groups(id=ids, fields=["id", "name"])
+        ids = (group for port in ports for group in port.get("security_groups") or ())
+        names = api.network.get_security_group_names(ids)
     except KilonovaError:  # a Neutron failure must not fail the server list
         return {}
-    names = {group["id"]: group.get("name") or group["id"] for group in groups}
     names_by_server: dict[str, list[str]] = {}
     for port in ports:
         for group in port.get("security_groups") or ():
-            names_by_server.setdefault(port["device_id"], []).append(names.get(group, group))
+            names_by_server.setdefault(port["device_id"], []).append(names.get(group) or group)
     return names_by_server
 
 

@@ -373,6 +373,18 @@ def test_a_member_manages_a_security_group_that_others_do_not_see(cloud, service
     assert (member.delete_security_group(key), member.delete_security_group(key)) == (True, False)
 
 
+@covers(HttpNetwork, "get_security_group_names", "update_security_group")
+def test_only_the_name_of_a_default_group_is_remembered_because_it_cannot_change(cloud, service, member, undo):
+    default = member.list_security_groups(cloud.member.project_id, name="default")[0]["id"]
+    own = member.create_security_group({"name": "before"})["id"]
+    undo(service.delete_security_group, own)
+    assert service.get_security_group_names([default, own, ABSENT]) == {default: "default", own: "before"}
+    for group, name in ((default, "other"), (own, "default")):
+        assert refusal(cloud, service.update_security_group, group, {"name": name}) == (409, RemoteConflict)
+    member.update_security_group(own, {"name": "after"})
+    assert service.get_security_group_names([default, own]) == {default: "default", own: "after"}
+
+
 @covers(HttpNetwork, "create_security_group", "update_security_group", "delete_security_group")
 def test_the_default_group_stays_and_the_quota_limits_others(cloud, other, limit):
     (default,) = other.list_security_groups(cloud.other.project_id, name="default")
