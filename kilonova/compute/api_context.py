@@ -15,6 +15,7 @@ from kilonova.clients.identity import Identity
 from kilonova.clients.images import Images
 from kilonova.clients.network import Network
 from kilonova.clients.placement import Placement
+from kilonova.clients.port_batches import PortBatches
 from kilonova.clients.shares import Shares
 from kilonova.clients.volumes import Volumes
 from kilonova.compute.servers.password_encryption import PasswordCipher
@@ -56,6 +57,7 @@ class ApiContext:
     passwords: PasswordCipher = field(default_factory=PasswordCipher)
     journals: tuple[str, ...] | None = None
     notifications: Notifications = field(default_factory=lambda: Notifications(None))
+    port_batches: PortBatches = field(default_factory=PortBatches)
 
     def databases(self) -> Sequence[str]:
         """Return the names of the databases whose workflows this process runs."""

@@ -65,9 +65,8 @@ def ensure(
         port = match["id"] if match else entry["port"]
         ports.append(port_binding.bind(api, server, port, entry) if port else None)
     missing = [index for index, port in enumerate(ports) if port is None]
-    new = port_binding.create_ports(
-        api, server, [port_binding.build_port_body(server, interfaces[index], groups) for index in missing]
-    )
+    bodies = [port_binding.build_port_body(server, interfaces[index], groups) for index in missing]
+    new = port_binding.create_ports(api, server, bodies, in_batch=not may_exist)  # a batch may be what has failed
     if made is not None:
         made += [port["id"] for port in new]
     for index, port in zip(missing, new, strict=True):
@@ -159,14 +158,13 @@ def release(
         binding profile or device has changed since.
     building: the requested interfaces, if the server's build has not finished.
     """
-    ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
-    unlisted = [port for port in made if port not in ports]
-    if unlisted:
-        ports |= {port["id"]: port for port in api.network.list_ports(id=unlisted)}
-    for port in ports.values():
+    for port_id in made:  # first, because an empty list costs Neutron half as much
+        if port_id not in given:
+            api.network.delete_port(port_id)
+    for port in api.network.list_ports(device_id=server):
         if port["id"] in given:
             port_binding.unbind(api, port)
-        elif port["id"] in made or is_created_for(port, server) or _is_from_old_release(port, project, building):
+        elif is_created_for(port, server) or _is_from_old_release(port, project, building):
             api.network.delete_port(port["id"])
         elif port.get("binding:host_id") and port.get("project_id") == project:
             port_binding.unbind(api, port)

@@ -24,6 +24,9 @@ EXTERNAL_RULE = "network:attach_external_network"
 
 QOS_EXTENSIONS = frozenset(("port-resource-request", "port-resource-request-groups"))
 
+_NETWORK_FIELDS = ["id", "name", "mtu", "dns_domain", "subnets", "shared", "router:external", "admin_state_up"]
+"""What this module reads of a network. Neutron evaluates its policy for each field that it returns."""
+
 Interface = dict[str, Any]
 
 
@@ -112,7 +115,7 @@ def _find_default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[
     External networks count only if they are shared and the project has no other network. Raises NetworkAmbiguous if
     there are several networks.
     """
-    networks = api.network.as_user(ctx).list_networks(ctx.project_id)
+    networks = api.network.as_user(ctx).list_networks(ctx.project_id, fields=_NETWORK_FIELDS)
     if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
         networks = [net for net in networks if net.get("shared") or net.get("admin_state_up", True)]
     usable = [net for net in networks if not net.get("router:external")] or [
@@ -128,7 +131,7 @@ def _resolve_requested(
 ) -> list[Interface]:
     network = api.network.as_user(ctx)
     network_ids = [entry["uuid"] for entry in requested if not entry.get("port") and entry.get("uuid")]
-    networks = {net["id"]: net for net in (network.list_networks(ids=network_ids) if network_ids else [])}
+    networks = {net["id"]: net for net in network.list_networks(ids=network_ids, fields=_NETWORK_FIELDS)}
     resolved: list[Interface] = []
     seen_ports: set[str] = set()
     for entry in requested:

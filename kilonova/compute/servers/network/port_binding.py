@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from kilonova.clients.network import PortNotFound
+from kilonova.clients.port_batches import create_alone
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network import port_dns
 from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY
@@ -62,14 +63,20 @@ def build_port_body(server: Server, entry: dict[str, Any], groups: Sequence[str]
     return body | port_dns.get_bind_attributes(server, entry)
 
 
-def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+def create_ports(
+    api: ApiContext, server: Server, bodies: Sequence[dict[str, Any]], *, in_batch: bool = False
+) -> list[dict[str, Any]]:
     """Create Neutron ports from request bodies built by `build_port_body`.
 
+    in_batch: they may share a request with the ports of other servers that the user has created with this one.
     If any port needs unclaimed resources, deletes them all and raises NetworkWithGuarantees.
     """
     if not bodies:
         return []
-    ports = [api.network.create_port(bodies[0])] if len(bodies) == 1 else api.network.create_ports(list(bodies))
+    if in_batch and server.reservation_id:
+        ports = api.port_batches.create(api.network, f"{server.project_id} {server.reservation_id}", bodies)
+    else:
+        ports = create_alone(api.network, bodies)
     port_with_request = next((port for port in ports if port.get("resource_request")), None)
     if port_with_request is not None:
         for port in ports:

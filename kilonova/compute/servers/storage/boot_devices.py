@@ -78,7 +78,7 @@ def from_request(
     for key, volume in volumes.items():
         bootable = source is None and key == root.volume_id
         _check_volume(volume, multiattach_allowed=multiattach_allowed, count=count, bootable=bootable)
-    devices = [_resolve_size(api, ctx, device, volumes) for device in _assign_names(devices)]
+    devices = [_resolve_size(api, ctx, device, volumes, source) for device in _assign_names(devices)]
     root = next(device for device in devices if device.boot_index == 0)
     is_bfv = boots_from_volume(devices)
     boot_image = source or _get_image_from_volume(api, ctx, root, volumes)
@@ -232,10 +232,11 @@ def _check_volume(volume: dict[str, Any], *, multiattach_allowed: bool, count: i
 
 
 def _resolve_size(
-    api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str, dict[str, Any]]
+    api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str, dict[str, Any]], checked: ImageSpec | None
 ) -> BlockDevice:
     """Validate the source of a volume device, and return the device with its size filled in.
 
+    checked: an image that is known to be usable.
     Raises DeviceInvalid and ImageUnusable.
     """
     if device.destination_type != "volume":
@@ -251,7 +252,7 @@ def _resolve_size(
         elif device.snapshot_id:
             snapshot = api.volumes.show_snapshot(ctx, device.snapshot_id)
             size = size or int(snapshot["size"])
-        elif device.image_id:
+        elif device.image_id and (checked is None or device.image_id != checked.id):
             fetch_active(api, ctx, device.image_id)
     except SnapshotNotFound:
         raise DeviceInvalid(why=f"snapshot {device.snapshot_id} could not be found.") from None
