@@ -1,4 +1,4 @@
-"""The number of SQL statements of each read-only request, which must not grow with the number of servers.
+"""The SQL statements and the requests to other services of each read, which must not grow with the number of servers.
 
 Requests that start a workflow are counted in tests/workflows/test_statement_counts.py.
 """
@@ -6,6 +6,7 @@ Requests that start a workflow are counted in tests/workflows/test_statement_cou
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from pathlib import Path
 from typing import Final
 from unittest import mock
@@ -16,6 +17,7 @@ from kilonova.sql.connection import Connection
 from tests.databases import CloudDatabases
 from tests.sql_statements import Statements, recorded
 from tests.support.cloud import RunningCloud, start_cloud
+from tests.support.neighbour_requests import count_requests, to_columns
 from tests.support.resources import boot
 from tests.support.tables import check_counts, read_table
 
@@ -24,19 +26,24 @@ REQUESTS: Final = tuple(read_table(TABLE))
 """To count another request, add a line with its microversion and path to the table, and run `make tables`."""
 
 
+def _is_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
 class _RequestStatements(Statements):
     """Records only the statements of the main thread, not those of conductors and agents."""
 
     def before(self, connection: Connection, text: str) -> None:
-        if threading.current_thread() is threading.main_thread():
+        if _is_main_thread():
             super().before(connection, text)
 
 
-def _count(here: RunningCloud, request: str) -> int:
+def _count(here: RunningCloud, request: str) -> tuple[int, ...]:
     version, path = request.split()
-    with recorded(*here.cloud._databases, into=_RequestStatements()) as made:
+    sent: Counter[str] = Counter()
+    with recorded(*here.cloud._databases, into=_RequestStatements()) as made, count_requests(sent, _is_main_thread):
         here.admin.at(version).get(path)
-    return len(made.texts)
+    return len(made.texts), *to_columns(sent)
 
 
 def _compiles(here: RunningCloud, request: str) -> bool:
@@ -61,6 +68,7 @@ def test_reading_costs_no_more_statements_than_before(tmp_path: Path, cloud_data
         found = {request: min(_count(here, request.format_map(names)) for _ in range(3)) for request in REQUESTS}
         compiling = [request for request in REQUESTS if _compiles(here, request.format_map(names | other))]
     assert compiling == []
-    for request, count in found.items():
-        check_counts(TABLE, request, (count,), REQUESTS)
-    assert found["latest /servers/detail"] == found["latest /servers/detail?limit=1"] > 0
+    for request, counts in found.items():
+        check_counts(TABLE, request, counts, REQUESTS)
+    assert found["latest /servers/detail"] == found["latest /servers/detail?limit=1"]
+    assert found["latest /servers/detail"][0] > 0
