@@ -31,6 +31,8 @@ from kilonova.virt.driver import Driver, need, offers
 from kilonova.virt.live_migration import Intervention, LiveMigration, MigrationAborted
 
 _REPORT_INTERVAL: Final = 5.0
+_SHORTEST_POLL_INTERVAL: Final = 0.1
+"""Seconds. The interval grows with a migration's age, so that its end is noticed after a twentieth of its time."""
 _ABANDON_TIMEOUT: Final = 120.0
 """Seconds without a poll after which a migration is dropped from its queue. Conductors resend commands sooner."""
 _GIB: Final = 2**30
@@ -49,10 +51,10 @@ class _QueueEntry:
 class LiveMigrations:
     """The thread-safe queues and command handlers of an agent's live migrations.
 
-    resume: makes the agent poll its unfinished commands at once.
+    resume: makes the agent poll its unfinished commands within so many seconds.
     """
 
-    def __init__(self, bus: Bus, settings: AgentSettings, resume: Callable[[], object]) -> None:
+    def __init__(self, bus: Bus, settings: AgentSettings, resume: Callable[[float], object]) -> None:
         self._bus, self._settings, self._resume = bus, settings, resume
         self._lock = threading.Lock()
         self._queues: dict[str, dict[str, _QueueEntry]] = {}  # by host and migration, in the order of arrival
@@ -77,7 +79,7 @@ class LiveMigrations:
             entry = self._queues.get(request.host, {}).get(request.migration)
             if entry is not None and entry.steering != "abort":
                 entry.steering = request.how
-        self._resume()
+        self._resume(0)
 
     def _migrate(self, driver: Driver, _claims: Claims, request: live.Migrate) -> Result:
         """Poll a live migration, and return its final `Progress` once the guest has left the source host."""
@@ -110,6 +112,8 @@ class LiveMigrations:
         if entry.steering is None and 0 < self._compute_timeout(plan) < progress.seconds:
             entry.steering = self._settings.live_migration_timeout_action
         self._report(request, entry, progress)
+        if progress.phase != "queued":
+            self._resume(max(_SHORTEST_POLL_INTERVAL, progress.seconds / 20))
         raise CommandUnfinished
 
     def _enqueue(self, host: str, migration: str, begun: Mapping[str, Phase]) -> tuple[_QueueEntry, bool]:
@@ -131,7 +135,7 @@ class LiveMigrations:
             queue = self._queues.get(request.ticket.host, {})
             queue.pop(request.plan.migration, None)
         if queue:
-            self._resume()
+            self._resume(0)
 
     def _choose_intervention(self, steering: Steering) -> Intervention:
         if steering == "abort":

@@ -135,7 +135,7 @@ class Agent:
         self._changes = PowerStateReporter(bus, driver, lambda: self._periodic.run_soon("changes"))
         self._evacuated = EvacuatedGuests(driver, lambda: self._periodic.run_soon("beat"))
         self._image_caching = ImagePrecacher(driver)
-        self._migrations = LiveMigrations(bus, settings, lambda: self._periodic.run_soon("resume"))
+        self._migrations = LiveMigrations(bus, settings, lambda seconds: self._periodic.run_soon("resume", seconds))
         hooks = HeartbeatHooks(
             hosts=tuple(self._hosts),
             list_in_flight=self._dispatcher.list_in_flight,

@@ -32,10 +32,11 @@ class Hosts:
         self.source, self.destination, self.settings, self.clock = source, destination, settings, AdjustableClock()
         self.phases: dict[str, str] = {}
         self.amounts: dict[str, Any] = {}
+        self.polls: list[float] = []
         self.restart_agent()
 
     def restart_agent(self) -> None:
-        self.agent = LiveMigrations(self, self.settings, lambda: None)
+        self.agent = LiveMigrations(self, self.settings, self.polls.append)
 
     def cast(self, _row: Any, message: Any) -> None:
         if isinstance(message, ProgressReport):
@@ -84,6 +85,14 @@ def test_a_guest_keeps_its_uptime_and_its_console(make: Make) -> None:
     hosts.destination.land(THERE, server, "m", left["handover"])
     assert hosts.destination.diagnostics(THERE, server).uptime == 25
     assert hosts.destination.console_output(THERE, server) == console
+
+
+def test_a_young_migration_is_polled_more_often_and_a_queued_one_is_not(make: Make) -> None:
+    hosts = make(MigrationLink(speed=128))
+    running, queued = hosts.prepare("running"), hosts.prepare("queued")
+    for asked, after in ((running, 0), (queued, 0), (running, 10)):
+        hosts.look(asked, after)
+    assert hosts.polls == pytest.approx([0.1, 0.5], rel=0.2)
 
 
 def test_each_host_has_a_queue_that_holds_after_a_restart(make: Make) -> None:
