@@ -18,8 +18,8 @@ from kilonova.clients.rest import Doc
 from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound, OverQuota
 
-MAX_SERVERS: Final = 5
-"""Servers in one request. Larger requests save hardly more, and one process of Neutron creates their ports in turn."""
+MAX_SERVERS: Final = 4
+"""Servers in one request. Larger ones save hardly more, and take longer: one process creates their ports in turn."""
 MAX_WAIT_S: Final = 2.0
 """Seconds for which a request waits for others, one of which may hang."""
 _REFUSALS: Final = (Conflict, Forbidden, Invalid, NotFound, OverQuota)
