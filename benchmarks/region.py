@@ -1,8 +1,8 @@
 """Runs Kilonova with one process per service, to benchmark it against a peer with the same layout.
 
 It has two processes for Compute and two for Placement behind one port each (gunicorn), two conductors, two schedulers,
-four agents of ten hosts, and the embedded services. It uses the servers of KILONOVA_TEST_MARIADB and
-KILONOVA_TEST_RABBITMQ, and deletes at the end what it has created there.
+four agents of ten hosts, and the embedded services or a peer's neighbours. It uses the servers of
+KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ, and deletes at the end what it has created there.
 
 `python -m benchmarks.region DIRECTORY` writes `openrc` and `run/*.pid` there, and runs until Ctrl-C.
 """
@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks.cloud import wait_until
+from benchmarks.neighbours import Neighbours
 from benchmarks.target import Api, Target, log_in, read_openrc
 from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, create_tables
 from tests.deploy.temporary_databases import databases
@@ -39,13 +40,14 @@ def build_gunicorn(deployment: Deployment, service: str, port: int, threads: int
     return Process(service, [*words, f"kilonova.wsgi.{service}:application"], deployment.directory, command)
 
 
-def start(deployment: Deployment, threads: int) -> None:
+def start(deployment: Deployment, threads: int, *, embedded: bool = True) -> None:
     """Add all services and agents to a deployment, start them, and wait until they are ready."""
     served = [
         build_gunicorn(deployment, "placement", deployment.ports.placement, threads),
         build_gunicorn(deployment, "compute", deployment.ports.compute, threads),
     ]
-    deployment.add("embedded", "embedded")
+    if embedded:
+        deployment.add("embedded", "embedded")
     for number in (1, 2):
         for service in TWICE:
             deployment.add(f"{service}-{number}", service, "--instance", str(number))
@@ -78,8 +80,14 @@ def count_usable_hosts(target: Target) -> int:
 
 
 @contextmanager
-def run_region(directory: Path, driver: str, threads: int = 8) -> Iterator[Target]:
-    """Run the deployment during the block. driver: SQLAlchemy's name of the database driver."""
+def run_region(
+    directory: Path, driver: str, threads: int = 8, neighbours: Neighbours | None = None
+) -> Iterator[Target]:
+    """Run the deployment during the block.
+
+    driver: SQLAlchemy's name of the database driver.
+    neighbours: the services to use in place of the embedded ones. Their catalog may name another cloud's APIs.
+    """
     (directory / "run").mkdir(parents=True)
     with virtual_host() as transport_url, databases("mariadb", DATABASES) as plain_url:
 
@@ -88,13 +96,22 @@ def run_region(directory: Path, driver: str, threads: int = 8) -> Iterator[Targe
 
         ports = Ports.free()
         config = configuration(directory, ports, url, transport_url, pool="")
+        urls = {"compute": f"http://127.0.0.1:{ports.compute}/v2.1"}
+        urls["placement"] = f"http://127.0.0.1:{ports.placement}/placement"
+        if neighbours is not None:
+            with config.open("a") as file:
+                file.write(f"{neighbours.options}[placement]\nendpoint_override = {urls['placement']}\n")
         create_tables(config, url, {"cell1": transport_url})
         deployment = Deployment(directory, ports, config, url, DATABASES)
         try:
-            start(deployment, threads)
+            start(deployment, threads, embedded=neighbours is None)
             for process in deployment.processes.values():
                 (directory / "run" / f"{process.name}.pid").write_text(f"{process.pid}\n")
-            target = log_in_to(deployment, deployment.processes.values())
+            if neighbours is None:
+                target = log_in_to(deployment, deployment.processes.values())
+            else:
+                pids = [process.pid for process in deployment.processes.values()]
+                target = log_in("Kilonova", neighbours.login, pids, urls)
             wait_until(lambda: count_usable_hosts(target) == AGENTS * HOSTS, shortest=0.5)
             yield target
         finally:

@@ -9,7 +9,7 @@ import http.client
 import json
 import os
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -93,15 +93,21 @@ class Target:
         """Return the resident memory of the cloud's processes in MB. Shared pages count once per process."""
         return sum(process.rss for process in list_process_tree(self.roots))
 
+    def pss(self) -> float:
+        """Return the proportional set size of the cloud's processes in MB. A shared page counts once in all."""
+        texts = [Path(f"/proc/{process.pid}/smaps_rollup").read_text() for process in list_process_tree(self.roots)]
+        return sum(int(text.partition("\nPss:")[2].split()[0]) for text in texts) / 1024
 
-def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
+
+def log_in(name: str, login: dict[str, str], roots: Iterable[int], urls: Mapping[str, str] | None = None) -> Target:
     """Log in to a cloud with an administrator's OS_* variables, and prepare it for benchmarks.
 
     Lifts the compute quotas, and creates the benchmark's flavor and image if they are missing.
+    urls: by service type; these replace those of the catalog.
     """
     auth_url = login["OS_AUTH_URL"].rstrip("/")
     token, details = issue_token(auth_url if auth_url.endswith("/v3") else f"{auth_url}/v3", login)
-    urls = _get_public_urls(details["catalog"], login.get("OS_REGION_NAME"))
+    urls = _get_public_urls(details["catalog"], login.get("OS_REGION_NAME")) | dict(urls or {})
     compute, project = Api(urls["compute"], token), details["project"]["id"]
     quota = {"quota_set": {"instances": -1, "cores": -1, "ram": -1, "force": True}}
     compute.call("PUT", f"/os-quota-sets/{project}", quota)

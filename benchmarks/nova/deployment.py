@@ -1,7 +1,8 @@
 """Runs OpenStack's Nova with fake hypervisors, and the services that it needs, for comparison.
 
 It has the process counts of `benchmarks.region`: two uWSGI workers for each API, two conductors, two schedulers, and
-four compute services of ten nodes. It uses the servers of KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ.
+four compute services of ten nodes. It uses the servers of KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ. Its
+Keystone, Glance and Neutron can serve a Kilonova at the same time.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from benchmarks.cloud import wait_until
+from benchmarks.neighbours import Neighbours
 from benchmarks.region import AGENTS, HOSTS, count_usable_hosts, with_driver
 from benchmarks.target import Api, RequestFailed, Target, issue_token, log_in
 from tests.deploy.temporary_databases import databases
@@ -32,6 +34,8 @@ _APIS = {
     "nova": ("compute", "/v2.1", "nova.wsgi.osapi_compute"),
 }
 """Each API's service type, path and WSGI module."""
+_NEIGHBOURS = ("keystone", "glance", "neutron")
+_DRIVERS = ROOT / "tests/openstack/setup/drivers"
 _CREDENTIALS = f"""auth_type = password
 auth_url = {{keystone_url}}
 username = admin
@@ -42,7 +46,7 @@ project_domain_id = default"""
 
 
 class Nova:
-    """A deployment of Nova, whose processes can be started several times on the same databases."""
+    """A deployment of Nova and its neighbours."""
 
     def __init__(self, directory: Path, url: Callable[[str], str], transport_url: str) -> None:
         self._directory, self._url, self._transport_url = directory, url, transport_url
@@ -50,17 +54,19 @@ class Nova:
         self._urls = {name: f"http://127.0.0.1:{self._ports[name]}{path}" for name, (_, path, _) in _APIS.items()}
         self._login = {"OS_AUTH_URL": self._urls["keystone"], "OS_PASSWORD": _PASSWORD}
         self._login |= {"OS_USERNAME": "admin", "OS_PROJECT_NAME": "admin"}
-        self._has_catalog = False
         address = ["-l", "127.0.0.1", "-p", str(self._ports["memcached"])]
-        self.cache = Process("memcached", ["-u", "nobody", *address], directory, ["memcached"])
+        self._cache = Process("memcached", ["-u", "nobody", *address], directory, ["memcached"])
         for name in ("etc", "log", "state"):
             (directory / name).mkdir(parents=True)
         shutil.copy(VENV / "etc/nova/api-paste.ini", directory / "etc")
         shutil.copy(_HERE / "fake_nodes.py", next(VENV.glob("lib/*/site-packages/nova/virt")))  # Nova looks only there
+        plugin = directory / "fake_mechanism-1.dist-info"  # ML2 finds drivers only through entry points
+        plugin.mkdir()
+        (plugin / "METADATA").write_text("Metadata-Version: 2.1\nName: fake-mechanism\nVersion: 1\n")
+        (plugin / "entry_points.txt").write_text("[neutron.ml2.mechanism_drivers]\nfake = fake_mechanism:Driver\n")
 
-    def create_tables(self) -> None:
+    def _create_tables(self) -> None:
         """Create the tables of all services, and the administrator."""
-        self._configure("pymysql")
         owner = ("--keystone-user", "root", "--keystone-group", "root")
         urls = [f"--bootstrap-{interface}-url={self._urls['keystone']}" for interface in ("public", "internal")]
         for words in (
@@ -74,20 +80,22 @@ class Nova:
             ("nova-manage", "api_db", "sync"),
             ("nova-manage", "cell_v2", "map_cell0", "--database_connection", self._url("cell0")),
             ("nova-manage", "db", "sync"),
-            # With this template, the cell's URL follows `[database]` when the driver changes.
-            ("nova-manage", "cell_v2", "create_cell", "--name=cell1", f"--database_connection={self._get_template()}"),
+            ("nova-manage", "cell_v2", "create_cell", "--name=cell1"),
         ):
             self._run(*words)
 
     @contextmanager
-    def run(self, driver: str) -> Iterator[Target]:
-        """Run all services during the block. driver: SQLAlchemy's name of the database driver."""
-        self._configure(driver)
+    def run(self) -> Iterator[tuple[Target, Neighbours]]:
+        """Run all services during the block. The target's processes are those of Nova and Placement."""
+        self._configure()
         apis = [self._build_api(name) for name in _APIS]
         services = [self._build_service(name, name) for name in ("nova-conductor", "nova-scheduler")]
         computes = [self._build_compute(f"fake{number}") for number in range(AGENTS)]
-        processes = [self.cache, *apis, *services, *computes]
+        shared = [self._cache, *(api for api in apis if api.name in _NEIGHBOURS)]
+        own = [process for process in (*apis, *services, *computes) if process not in shared]
         try:
+            self._start(self._cache)
+            self._create_tables()
             self._start(apis[0])
             self._wait_for("keystone")
             self._create_catalog()
@@ -96,28 +104,35 @@ class Nova:
             self._start(*apis[2:], *services, *computes)
             for name in _APIS:
                 self._wait_for(name)
-            target = log_in("Nova", self._login, [process.pid for process in processes])
+            target = log_in("Nova", self._login, [process.pid for process in own])
             wait_until(lambda: self._has_all_hosts(target), shortest=1.0)
-            yield target
+            logs = {name: self._get_request_log(name) for name in _NEIGHBOURS}
+            roots = tuple(process.pid for process in shared)
+            yield target, Neighbours(roots, logs, self._login, self._format("kilonova.conf"))
         finally:
-            for group in (computes, [*services, *apis]):  # compute services need the conductors until they end
+            for group in (
+                computes,
+                [*services, *apis, self._cache],
+            ):  # compute services need the conductors until they end
                 end(process for process in group if process.is_started)
 
-    def _get_template(self) -> str:
-        return "{scheme}://" + self._url("cell1").partition("://")[2]
+    def _get_request_log(self, name: str) -> Path:
+        return self._directory / "log" / f"{name}.requests"
 
     def _get_file(self, program: str) -> Path:
         service = program.partition("-")[0]
         return self._directory / "etc" / ("glance-api.conf" if service == "glance" else f"{service}.conf")
 
-    def _configure(self, driver: str) -> None:
-        values = {f"{name}_database": with_driver(self._url(name), driver) for name in _DATABASES}
+    def _configure(self) -> None:
+        for file in map(self._get_file, _APIS):
+            file.write_text(self._format("shared.conf") + self._format(file.name))
+
+    def _format(self, template: str) -> str:
+        values = {f"{name}_database": self._url(name) for name in _DATABASES}
         values |= {f"{name}_url": url for name, url in self._urls.items()}
         values |= {"directory": str(self._directory), "venv": str(VENV), "transport_url": self._transport_url}
         values |= {"memcached_port": str(self._ports["memcached"]), "credentials": _CREDENTIALS.format_map(values)}
-        for file in map(self._get_file, _APIS):
-            text = "".join((_HERE / "conf" / name).read_text() for name in ("shared.conf", file.name))
-            file.write_text(text.format_map(values))
+        return (_HERE / "conf" / template).read_text().format_map(values)
 
     def _run(self, program: str, *words: str) -> None:
         command = [str(VENV / "bin" / program), "--config-file", str(self._get_file(program)), *words]
@@ -128,9 +143,11 @@ class Nova:
 
     def _build_api(self, name: str) -> Process:
         words = ["--master", "--processes=2", "--enable-threads", "--lazy-apps", "--need-app", "--die-on-term"]
-        words += ["--thunder-lock", "--buffer-size=65535", "--disable-logging", "--set=start-time=0"]
+        words += ["--thunder-lock", "--buffer-size=65535", "--set=start-time=0"]
+        words += [f"--req-logger=file:{self._get_request_log(name)}", "--log-format=%(method) %(uri)"]
         words += [f"--http-socket=127.0.0.1:{self._ports[name]}", "--add-header=Connection: close"]
-        words += [f"--pythonpath={_HERE}", f"--module={_APIS[name][2]}:application"]
+        words += [f"--pythonpath={path}" for path in (_HERE, _DRIVERS, self._directory)]
+        words += [f"--module={_APIS[name][2]}:application"]
         return Process(name, words, self._directory, [str(VENV / "bin/uwsgi")])
 
     def _build_service(self, name: str, program: str) -> Process:
@@ -161,8 +178,6 @@ class Nova:
 
     def _create_catalog(self) -> None:
         """Register the services, and let the administrator be their service user."""
-        if self._has_catalog:
-            return
         token, details = issue_token(self._urls["keystone"], self._login)
         keystone = Api(self._urls["keystone"], token)
         role = keystone.call("GET", "/roles?name=service")["roles"][0]["id"]
@@ -172,7 +187,6 @@ class Nova:
             service = keystone.call("POST", "/services", body)["service"]["id"]
             endpoint = {"service_id": service, "interface": "public", "url": self._urls[name]}
             keystone.call("POST", "/endpoints", {"endpoint": endpoint})
-        self._has_catalog = True
 
     def _has_all_hosts(self, target: Target) -> bool:
         """Map the hosts to their cell, and return whether all are up and can take servers."""
@@ -185,13 +199,11 @@ class Nova:
 
 
 @contextmanager
-def install(directory: Path) -> Iterator[Nova]:
-    """Create the databases and files of a deployment, and delete the databases after the block."""
-    with virtual_host() as transport_url, databases("mariadb", _DATABASES, "CHARACTER SET utf8mb3") as url:
-        nova = Nova(directory, url, transport_url)
-        nova.cache.start()
-        try:
-            nova.create_tables()
-            yield nova
-        finally:
-            end([nova.cache])
+def run_nova(directory: Path, driver: str) -> Iterator[tuple[Target, Neighbours]]:
+    """Run a new deployment during the block. driver: SQLAlchemy's name of the database driver."""
+    with (
+        virtual_host() as transport_url,
+        databases("mariadb", _DATABASES, "CHARACTER SET utf8mb3") as url,
+        Nova(directory, lambda name: with_driver(url(name), driver), transport_url).run() as started,
+    ):
+        yield started

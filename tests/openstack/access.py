@@ -63,6 +63,18 @@ def failed(project, host):
         wait_long(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
 
 
+def await_heartbeats(admin):
+    """Wait for the next heartbeat of each host."""
+
+    def read_heartbeats():
+        return {
+            row["host"]: row["updated_at"] for row in admin.compute.get("/os-services?binary=nova-compute")["services"]
+        }
+
+    before = read_heartbeats()
+    wait_long(lambda: not before.items() & read_heartbeats().items(), explain=lambda: control("status"))
+
+
 def restart_agent(host):
     control("stop", f"kn-agent{host[-1]}")
     control("start", f"kn-agent{host[-1]}")

@@ -4,7 +4,7 @@ import json
 import time
 from uuid import uuid4
 
-from tests.openstack.access import ETC, HOSTS, control, wait_long
+from tests.openstack.access import ETC, HOSTS, await_heartbeats, control, wait_long
 from tests.takeover.deployment import NOVA_PORTS, SPARE_PORTS, run, sql
 
 NOVA_APIS = ("nova-api", "nova-metadata")
@@ -53,14 +53,7 @@ def start_nova(admin, name, *, placement):
         control("call", "start_placement", name)
     control("call", "start_nova", name)
     responds = time.monotonic()
-
-    def read_heartbeats():
-        return {
-            row["host"]: row["updated_at"] for row in admin.compute.get("/os-services?binary=nova-compute")["services"]
-        }
-
-    before = read_heartbeats()
-    wait_long(lambda: not before.items() & read_heartbeats().items(), explain=lambda: control("status"))
+    await_heartbeats(admin)
     return responds
 
 

@@ -35,7 +35,9 @@ up_agents() {
     done
 }
 
-up_kilonova() {
+up_kilonova() { start_kilonova; }
+
+start_kilonova() {
     local n config=(--config-file "$ETC/kilonova.conf") placement=(--config-file "$ETC/placement.conf")
     configure_kilonova
     once kilonova-tables "${KILONOVA[@]}" db sync "${config[@]}" "${placement[@]}"
@@ -67,5 +69,5 @@ restart_kilonova() { # restart_kilonova CHECKOUT
     stop "${KILONOVA_PROCESSES[@]}"
     ln -sfn "$(realpath "$1")" "$STATE/checkout"
     rm -f "$STATE/done/kilonova-all-tables"
-    up_kilonova
+    start_kilonova
 }

@@ -72,3 +72,14 @@ up_kilonova() {
     populate flavors
     ready Nova
 }
+
+hand_hosts_to() { # hand_hosts_to nova|kilonova: without a takeover, so the hosts must have no guests
+    if [ "$1" = nova ]; then
+        stop kn-agent{1,2} && stop "${KILONOVA_PROCESSES[@]}"
+        start_placement nova
+        start_nova nova
+    else
+        stop nova-compute{1,2} && stop nova-{api,metadata,conductor,scheduler} placement
+        start_kilonova
+    fi
+}
