@@ -1,8 +1,9 @@
 """Benchmarks a scheduling decision, from the decoded request spec to the claim, with an in-process Placement.
 
 `python -m benchmarks.scheduler --hosts 1000 10000` prints a table. For each number of hosts and kind of request it has
-the median and 95th percentile of a decision in milliseconds, its CPU time, the duration of each stage, and the
-decisions per second when a hundred servers are requested at once. `--json` prints all figures.
+the median and 95th percentile of a decision in milliseconds, its CPU time, the ratio of that to the CPU time with the
+first number of hosts, the duration of each stage, and the decisions per second when a hundred servers are requested at
+once. `--json` prints all figures.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ BATCH = 100
 DOWN_AFTER = 86400
 """`service_down_time` in seconds: the hosts send no heartbeats, and creating 100,000 of them takes minutes."""
 TARGETS = {1000: "≤ 10 ms", 10000: "≤ 25 ms"}
-COLUMNS = ("hosts", "kind", "p50 ms", "p95 ms", "CPU ms", "target", "batch /s", "batch CPU /s", "stages of one (ms)")
+COLUMNS = (
+    "hosts", "kind", "p50 ms", "p95 ms", "CPU ms", "CPU ratio", "target", "batch /s", "batch CPU /s",
+    "stages of one (ms)",
+)  # fmt: skip
 
 
 def measure(env: Region, kind: RequestKind, decisions: int) -> dict[str, Any]:
@@ -43,7 +47,7 @@ def measure(env: Region, kind: RequestKind, decisions: int) -> dict[str, Any]:
     scheduler = Scheduler(env.cloud, env.client, settings, traces=traces)
 
     def decide(servers: int) -> tuple[float, float]:
-        request = SelectDestinations(kind.spec(), tuple(ids.new_uuid() for _ in range(servers)))
+        request = SelectDestinations(kind.spec(env.cloud), tuple(ids.new_uuid() for _ in range(servers)))
         gc.collect()
         wall, cpu = time.perf_counter(), time.process_time()
         scheduler.select_destinations(Context(overwrite=False), request)
@@ -61,7 +65,7 @@ def measure(env: Region, kind: RequestKind, decisions: int) -> dict[str, Any]:
         "cpu_ms": round(median(cpu for _, cpu in single), 2),
         "stages": {name: round(spent * 1000, 2) for name, spent in seconds.items()},
     }
-    if not kind.spec().group:  # an anti-affinity group of a hundred servers is a different workload
+    if not kind.spec(env.cloud).group:  # an anti-affinity group of a hundred servers is a different workload
         rounds = [decide(BATCH) for _ in range(max(3, decisions // 10))]
         result["batch_per_s"] = round(BATCH * 1000 / median(wall for wall, _ in rounds))
         result["batch_cpu_per_s"] = round(BATCH * 1000 / median(cpu for _, cpu in rounds))
@@ -103,6 +107,9 @@ def main() -> None:
             }
             figures[str(hosts)]["bytes_per_host"] = measure_bytes_per_host(env, hosts)
             env.close()
+        for name in args.kinds:
+            row = figures[str(hosts)][name]
+            row["cpu_ratio"] = round(row["cpu_ms"] / figures[str(args.hosts[0])][name]["cpu_ms"], 2)
     sys.stdout.write((json.dumps(figures) if args.json else format_table(figures)) + "\n")
 
 
@@ -112,7 +119,7 @@ def format_table(figures: dict[str, Any]) -> str:
     for hosts, by_kind in figures.items():
         for kind, row in by_kind.items():
             if kind == "bytes_per_host":
-                rows.append((hosts, "memory", f"{row} bytes a host", "", "", "≤ 2048", "", "", ""))
+                rows.append((hosts, "memory", f"{row} bytes a host", "", "", "", "≤ 2048", "", "", ""))
                 continue
             stages = ", ".join(f"{name} {spent}" for name, spent in row["stages"].items())
             rows.append(
@@ -122,6 +129,7 @@ def format_table(figures: dict[str, Any]) -> str:
                     str(row["p50_ms"]),
                     str(row["p95_ms"]),
                     str(row["cpu_ms"]),
+                    str(row["cpu_ratio"]),
                     TARGETS.get(int(hosts), ""),
                     str(row.get("batch_per_s", "")),
                     str(row.get("batch_cpu_per_s", "")),

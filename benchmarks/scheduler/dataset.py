@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.cells import group_hosts
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.db import api_schema
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
@@ -28,6 +30,10 @@ ZONES = 10
 TRAIT = "HW_CPU_X86_AVX512F"
 SIZES = {"vcpus": 64, "memory_mb": 262144, "local_gb": 4000}
 CHUNK = 2000
+MEMBERS = 9
+"""Number of servers that a group already has. The default quota allows ten."""
+POLICIES = {"anti-affinity": MEMBERS, "soft-anti-affinity": MEMBERS, "affinity": 1, "soft-affinity": 2}
+"""The number of hosts that these members are on, by the group's policy."""
 
 FLAVORS = tuple(
     FlavorSpec(id=number, flavorid=str(number), name=f"f{number}", memory_mb=memory, vcpus=vcpus, root_gb=disk)
@@ -51,7 +57,7 @@ CONFINED = FlavorSpec(
 class RequestKind:
     """A kind of scheduling request to benchmark. spec: returns the next request spec. options: scheduler settings."""
 
-    spec: Callable[[], RequestSpec]
+    spec: Callable[[Cloud], RequestSpec]
     options: Mapping[str, Any] = field(default_factory=dict)
 
 
@@ -60,16 +66,22 @@ def build_request_kinds() -> dict[str, RequestKind]:
     flavors, zones = cycle(FLAVORS), cycle(range(ZONES))
     aggregates = (*DEFAULT_FILTERS, "AggregateInstanceExtraSpecsFilter", "NectarAggregateMultiTenancyIsolation")
     return {
-        "plain": RequestKind(lambda: build_request_spec(next(flavors))),
+        "plain": RequestKind(lambda _: build_request_spec(next(flavors))),
         "aggregates": RequestKind(
-            lambda: build_request_spec(CONFINED, availability_zone=f"zone-{next(zones)}"),
+            lambda _: build_request_spec(CONFINED, availability_zone=f"zone-{next(zones)}"),
             {"enabled_filters": aggregates},
         ),
-        "groups": RequestKind(
-            lambda: build_request_spec(next(flavors), group=GroupSpec(uuid=ids.new_uuid(), policy="anti-affinity"))
-        ),
-        "traits": RequestKind(lambda: build_request_spec(WITH_TRAIT)),
+        **{policy: RequestKind(partial(_build_member_spec, policy, flavors)) for policy in POLICIES},
+        "traits": RequestKind(lambda _: build_request_spec(WITH_TRAIT)),
     }
+
+
+def _build_member_spec(policy: str, flavors: Iterator[FlavorSpec], cloud: Cloud) -> RequestSpec:
+    """Create a server group with `MEMBERS` members on random hosts, and return the request spec of one more."""
+    group, used = cloud.add_group(policy), POLICIES[policy]
+    hosts = cycle(ids.shuffled(range(len(cloud.placement.providers)))[:used])
+    group_hosts.reserve(cloud, group.uuid, {ids.new_uuid(): f"h{next(hosts)}" for _ in range(MEMBERS)})
+    return build_request_spec(next(flavors), group=group)
 
 
 @dataclass

@@ -106,10 +106,15 @@ class _Replay:
         group = group_of(recorded.spec, self._groups.get(recorded.spec.group.uuid, ()) if recorded.spec.group else ())
         snapshot = HostSnapshot(self._rows, self._seen, self._aggregates)
         request = Request(recorded.spec, self._options.settings, snapshot, group=group)
-        try:
-            selections = pipeline.select_destinations(
-                self._pipeline, request, servers, HostActivity(self._guests, self._is_up), trace, alternates=False
+        activity = HostActivity(self._guests, self._is_up)
+
+        def select(all_hosts: bool) -> Selections:
+            return pipeline.select_destinations(
+                self._pipeline, request, servers, activity, trace, alternates=False, all_hosts=all_hosts
             )
+
+        try:
+            selections = pipeline.retry_with_all_hosts(select, trace)
         except KilonovaError as error:
             record_failure(trace, error)
             result.failures[_get_failure_reason(trace)] += len(servers)

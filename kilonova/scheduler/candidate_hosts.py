@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 
@@ -30,18 +31,24 @@ from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.ranked_hosts import HostList
 from kilonova.scheduler.ranked_hosts_cache import HostListCache
+from kilonova.scheduler.related_hosts import RelatedHosts, find_related_hosts
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.resource_request import UNLIMITED_HINTS, to_query
-from kilonova.scheduler.settings import SchedulerSettings
+from kilonova.scheduler.resource_request import to_query
+from kilonova.scheduler.settings import ALL_CANDIDATES, SchedulerSettings
 from kilonova.scheduler.topology import with_devices, with_offers
 
 LOG = logging.getLogger(__name__)
 
+MAX_HOST_QUERIES = 20
+"""Maximum number of queries for single hosts in one decision. More would cost as much as one query for all hosts."""
+
 
 def find_candidate_hosts(
-    pipeline: Pipeline, request: Request, activity: HostActivity, trace: Trace
+    pipeline: Pipeline, request: Request, activity: HostActivity, trace: Trace, *, all_hosts: bool = False
 ) -> tuple[Request, Candidates, list[HostState]]:
     """Run the request filters, query Placement and build the state of each candidate host.
+
+    all_hosts: query without a limit if the request has related hosts.
 
     Returns the request (with an up-to-date snapshot of all hosts), the allocation candidates and the host states.
     """
@@ -51,7 +58,7 @@ def find_candidate_hosts(
     with trace.timed("request filters"):
         additions = run_request_filters(pipeline, request, trace)
     with trace.timed("candidates"):
-        request, candidates = _fetch_candidates(pipeline, request, additions, trace)
+        request, candidates = _fetch_candidates(pipeline, request, additions, trace, all_hosts=all_hosts)
     with trace.timed("host states"):
         states = _build_host_states(request, candidates, activity, trace)
     return request, candidates, states
@@ -74,7 +81,7 @@ def run_request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> A
 
 
 def _fetch_candidates(
-    pipeline: Pipeline, request: Request, additions: Additions, trace: Trace
+    pipeline: Pipeline, request: Request, additions: Additions, trace: Trace, *, all_hosts: bool
 ) -> tuple[Request, Candidates]:
     """Query Placement and return the candidates, with a request whose snapshot includes their hosts.
 
@@ -93,16 +100,35 @@ def _fetch_candidates(
         additions |= Additions(
             aggregates=destination.aggregates, forbidden_aggregates=frozenset(destination.forbidden_aggregates)
         )
-    unlimited = len(targets) > 1 or spec.group or any(hint in spec.scheduler_hints for hint in UNLIMITED_HINTS)
-    trace.query, response = query_candidates(
-        pipeline.client,
-        spec,
-        additions,
-        request.settings,
-        in_tree=targets[0].uuid if len(targets) == 1 else None,
-        limit=None if unlimited else request.candidate_limit,
-    )
+    query = partial(query_candidates, pipeline.client, spec, additions, request.settings)
+    in_tree = targets[0].uuid if len(targets) == 1 else None
+    related = find_related_hosts(request, () if in_tree else targets)
+    if related is None:
+        trace.query, response = query(in_tree=in_tree, limit=request.candidate_limit)
+    elif in_tree or all_hosts or request.candidate_limit >= ALL_CANDIDATES:
+        trace.query, response = query(in_tree=in_tree, limit=None)
+    else:
+        response = _query_with_related_hosts(query, request, related, trace)
     return _read_response(pipeline, request, response, trace)
+
+
+def _query_with_related_hosts(
+    query: partial[tuple[str, Answer | None]], request: Request, related: RelatedHosts, trace: Trace
+) -> Answer | None:
+    """Return a limited number of candidates, and those on the hosts that the request joins."""
+    limit = request.candidate_limit + len(related.avoided)
+    trace.query, response = query(in_tree=None, limit=limit)
+    if response is None or len(response.allocation_requests) < limit:
+        return response
+    nodes = [row.uuid for host in sorted(related.joined) for row in request.snapshot.nodes(host, None)]
+    missing = [uuid for uuid in nodes if uuid not in response.provider_summaries]
+    if len(missing) > MAX_HOST_QUERIES:
+        trace.query, response = query(in_tree=None, limit=None)
+        return response
+    trace.limited_for = related
+    for uuid in missing:
+        response = _merge_responses(response, query(in_tree=uuid, limit=None)[1])
+    return response
 
 
 def _read_response(

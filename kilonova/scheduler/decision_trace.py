@@ -19,6 +19,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.scheduler.claim import ClaimAttempt
 from kilonova.scheduler.plugins import Additions
+from kilonova.scheduler.related_hosts import RelatedHosts
 from kilonova.scheduler.verdict import Verdict
 
 MAX_REASONS = 20
@@ -62,6 +63,7 @@ class Trace:
     seconds: the duration of each stage.
     shortage: the resources that each host lacks, if Placement returned no candidates.
     unknown_name: the trait or resource class for which Placement rejected the query.
+    limited_for: the request's related hosts, if it has any and Placement's response has reached the limit.
 
     The scheduler may reuse a cached list of filtered and weighed hosts.
 
@@ -96,6 +98,7 @@ class Trace:
     cause: str = ""
     owner_cause: str = ""
     unknown_name: str | None = None
+    limited_for: RelatedHosts | None = None
 
     def restart(self) -> None:
         """Reset the trace except for its timings, before scheduling is retried."""

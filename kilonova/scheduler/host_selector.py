@@ -9,6 +9,7 @@ from itertools import islice
 import msgspec
 
 from kilonova.clients.placement import ProviderUsage
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.candidates import VERSION, Candidates
@@ -259,9 +260,17 @@ class HostSelector:
             passing = self._cached_hosts.filtered.passing
         else:
             passing = self._run_filters(request)
+        if not self._winners:
+            self._check_limit(passing)
         if LOG.isEnabledFor(logging.DEBUG):
             LOG.debug("Filtered %s", host_names(self._states[index] for index in passing))
         return passing
+
+    def _check_limit(self, passing: Sequence[int]) -> None:
+        """Raise NoValidHost if a request with related hosts needs the candidates beyond its limit."""
+        related, needed = self._trace.limited_for, len(self._trace.servers) + self._request.settings.max_attempts - 1
+        if related is not None and not related.are_enough([self._states[index].host for index in passing], needed):
+            raise NoValidHost(reason="Too few hosts within the limit of candidates pass the filters.")
 
     def _run_filters(self, request: Request) -> list[int]:
         passing = self._order

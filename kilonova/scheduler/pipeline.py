@@ -11,8 +11,9 @@ trace is filled in either case. The pipeline must not access databases, the bus 
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts, get_host_list
 from kilonova.scheduler.claim import Claims
@@ -32,6 +33,21 @@ CLAIM_BATCH_SIZE = 100
 """Maximum number of servers in one call to Placement, which would otherwise take too long."""
 
 
+def retry_with_all_hosts(select: Callable[[bool], Selections], trace: Trace) -> Selections:
+    """Make a decision, and repeat it with all hosts if it has found none in a cached or limited list.
+
+    select: makes the decision; its argument is `all_hosts` of `select_destinations`.
+    """
+    try:
+        return select(False)
+    except NoValidHost:
+        if trace.listed_at is None and trace.limited_for is None:
+            raise
+    LOG.debug("Too few of the hosts that were evaluated are suitable; evaluating all hosts")
+    trace.restart()
+    return select(True)
+
+
 def select_destinations(
     pipeline: Pipeline,
     request: Request,
@@ -42,13 +58,13 @@ def select_destinations(
     in_flight: DecisionClaims | None = None,
     alternates: bool = True,
     moving: bool = False,
-    renew: bool = False,
+    all_hosts: bool = False,
 ) -> Selections:
     """Choose and claim a host for every server, and return for each its host followed by its alternates.
 
     in_flight: shares claims with concurrent scheduling requests; None if there are none.
     moving: the servers are migrating, and keep their current allocations in addition to the new ones.
-    renew: filter and weigh all hosts even if cached results exist.
+    all_hosts: use no cached results and, for a request with related hosts, no limit on the candidates.
 
     Raises NoValidHost if a server finds no host. Raises HostRefused if other members of the server group were placed
     concurrently. Errors of the Placement claim propagate. After any error, all claims are rolled back.
@@ -57,10 +73,10 @@ def select_destinations(
     cached_hosts: HostList | None = None
     if pipeline.lists is not None and not moving and is_cacheable(request):
         first = request.placing(servers[0])
-        request, cached_hosts = get_host_list(pipeline, pipeline.lists, first, activity, trace, renew=renew)
+        request, cached_hosts = get_host_list(pipeline, pipeline.lists, first, activity, trace, renew=all_hosts)
         candidates, states = cached_hosts.candidates, list(cached_hosts.states)
     else:
-        request, candidates, states = find_candidate_hosts(pipeline, request, activity, trace)
+        request, candidates, states = find_candidate_hosts(pipeline, request, activity, trace, all_hosts=all_hosts)
     claims = Claims(pipeline.client, request.spec, moving=moving)
     in_flight = in_flight or DecisionClaims(InFlightClaims())
     selector = HostSelector(

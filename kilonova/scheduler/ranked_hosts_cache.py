@@ -24,8 +24,8 @@ from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.guest_features import pins_all_cpus
 from kilonova.scheduler.plugins import Filter, Weigher
 from kilonova.scheduler.ranked_hosts import MAX_AGE, HostList
+from kilonova.scheduler.related_hosts import RELATING_HINTS
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.resource_request import UNLIMITED_HINTS
 from kilonova.scheduler.topology import requested_hardware
 
 MAX_LISTS = 64
@@ -116,7 +116,7 @@ def is_cacheable(request: Request) -> bool:
         or spec.force_nodes
         or spec.ignore_hosts
         or spec.requested_resources
-        or any(hint in hints for hint in UNLIMITED_HINTS)
+        or any(hint in hints for hint in RELATING_HINTS)
         or any(entry.get("resource_request") for entry in spec.requested_networks)
         or pins_all_cpus(spec)  # needs two Placement queries
         or _needs_hardware(spec)

@@ -25,8 +25,6 @@ _KEY = re.compile(r"^(resources|trait)([A-Za-z0-9_-]{0,64}):(.+)$")
 _CUSTOM = re.compile(r"^CUSTOM_[A-Z0-9_]+$")
 _CLASSES = frozenset(os_resource_classes.STANDARDS)
 _POLICIES = ("none", "isolate")
-UNLIMITED_HINTS = ("group", "same_host", "different_host")
-"""Scheduler hints that few hosts satisfy: their queries have no limit, because it could cut off these hosts."""
 
 
 @dataclass(slots=True)

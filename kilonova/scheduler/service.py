@@ -165,7 +165,7 @@ class Scheduler:
         spec = message.spec
         trace = Trace(ctx.request_id, message.servers, spec)
         try:
-            selections = self._select(ctx, message, trace)
+            selections = pipeline.retry_with_all_hosts(partial(self._select, ctx, message, trace), trace)
         except BaseException as error:
             record_failure(trace, error)
             raise
@@ -178,18 +178,7 @@ class Scheduler:
             LOG.info("Server %s goes to %s", server, host)
         return selections
 
-    def _select(self, ctx: Context, message: SelectDestinations, trace: Trace) -> Selections:
-        try:
-            return self._select_once(ctx, message, trace)
-        except NoValidHost:
-            if trace.listed_at is None:
-                raise
-        trace.restart()  # a cached list can miss a host, so evaluate all hosts before giving up
-        return self._select_once(ctx, message, trace, renew=True)
-
-    def _select_once(
-        self, ctx: Context, message: SelectDestinations, trace: Trace, *, renew: bool = False
-    ) -> Selections:
+    def _select(self, ctx: Context, message: SelectDestinations, trace: Trace, all_hosts: bool) -> Selections:
         with self._in_flight.track_decision() as in_flight:
             with trace.timed("request"):
                 request = self._build_request(ctx, message.spec)
@@ -206,7 +195,7 @@ class Scheduler:
                     in_flight=in_flight,
                     alternates=message.alternates,
                     moving=message.operation == "move",
-                    renew=renew,
+                    all_hosts=all_hosts,
                 )
             except NoValidHost as error:
                 raise add_outage(error, request, activity) from None

@@ -251,16 +251,6 @@ def test_affinity_keeps_all_servers_of_a_request_together(cloud: Cloud) -> None:
     assert hosts(ask(made, together))[0][0] == found[0][0]
 
 
-def test_a_grouped_request_is_never_cut_by_the_limit(cloud: Cloud) -> None:
-    cloud.add_hosts("a", "b", "c")
-    made = scheduler(cloud, max_placement_results=2)
-    ask(made, build_request_spec())
-    assert "limit=2" in cloud.placement.queries[-1]
-    ask(made, build_request_spec(group=cloud.add_group("affinity")))
-    ask(made, build_request_spec(scheduler_hints={"same_host": [ids.new_uuid()]}))
-    assert not any("limit=" in query for query in cloud.placement.queries[-2:])
-
-
 def test_hosts_that_placement_knows_and_we_do_not_are_looked_for_at_once_and_then_not_at_each_request(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.bus.calls import SelectDestinations
+from kilonova.cells import group_hosts
 from kilonova.clients.placement import ConsumerConflict, HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import ids
@@ -104,6 +105,16 @@ def test_an_answer_that_is_cut_gives_the_hosts_that_are_in_it(
             max_placement_results=1,
         )
     assert sum(len(client.get_provider_allocations(uuid)) for uuid in filled.values()) == 3
+
+
+@pytest.mark.usefixtures("filled")
+def test_the_limit_hides_no_host_from_a_server_group(cloud: Cloud, client: HttpPlacement) -> None:
+    apart = build_request_spec(group=cloud.add_group("anti-affinity"))
+    assert {ask(cloud, client, apart, max_placement_results=1)[0][0] for _ in range(4)} == {"a", "b", "c", "d"}
+    for host in "abcd":
+        group = cloud.add_group("soft-affinity")
+        group_hosts.reserve(cloud, group.uuid, {ids.new_uuid(): host})
+        assert ask(cloud, client, build_request_spec(group=group), max_placement_results=1)[0][0] == host
 
 
 @pytest.mark.usefixtures("filled")

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from typing import Any, Final
+from urllib.parse import parse_qsl
 
 import msgspec
 
@@ -153,6 +154,9 @@ def _explain_missing_host(decision: Decision) -> str:
     if decision.known_hosts > len(decision.hosts):
         recorded = f"{len(decision.hosts)} of {decision.known_hosts}"
         return f"It was not a candidate, or is not among the {recorded} hosts in the record."
+    limit = dict(parse_qsl(decision.query)).get("limit", "")
+    if limit.isdecimal() and decision.candidates >= int(limit):
+        return f"It is beyond the limit of {int(limit):,} candidates, or Placement had no candidate on it."
     return "Placement had no candidate on it: it has no room or lacks a trait, is in another aggregate, or unknown."
 
 

@@ -10,7 +10,7 @@ OPTS = (
         "max_placement_results",
         default=1000,
         min=1,
-        help="Maximum number of allocation candidates to request from Placement.",
+        help="Maximum number of allocation candidates to request from Placement; a server group gets more if needed.",
     ),
     cfg.IntOpt(
         "discover_hosts_in_cells_interval",

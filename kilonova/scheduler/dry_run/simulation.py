@@ -13,6 +13,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.scheduler import pipeline
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.decision_trace import Trace, record_failure
+from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.pipeline_components import Pipeline, ignore_group_hosts
 from kilonova.scheduler.request import Request
@@ -114,10 +115,14 @@ def simulate(
     live: Pipeline, make_request: Callable[[], Request], activity: Callable[[], HostActivity], trace: Trace
 ) -> None:
     """Run a scheduling decision without side effects, and record its result or error in the trace."""
-    dry = replace(live, client=DryRunPlacement(live.client), take_group_hosts=ignore_group_hosts, lists=None)
-    try:
+
+    def select(all_hosts: bool) -> Selections:
+        dry = replace(live, client=DryRunPlacement(live.client), take_group_hosts=ignore_group_hosts, lists=None)
         with trace.timed("request"):
             request = make_request()
-        pipeline.select_destinations(dry, request, trace.servers, activity(), trace)
+        return pipeline.select_destinations(dry, request, trace.servers, activity(), trace, all_hosts=all_hosts)
+
+    try:
+        pipeline.retry_with_all_hosts(select, trace)
     except KilonovaError as error:
         record_failure(trace, error)
