@@ -18,12 +18,14 @@ from kilonova.sql.local_store import LocalStore
 from kilonova.virt.host import DedicatedResources, Usage
 
 FORMAT = 1  # of guests.db; raise it with a change that earlier releases would misread
+# `guests` has row ids, because without them each comparison of keys would read a large row. Older files lack them.
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS guests (
     server TEXT NOT NULL, host TEXT NOT NULL, power_state INTEGER NOT NULL, boots INTEGER NOT NULL,
     vcpus INTEGER NOT NULL, memory_mb INTEGER NOT NULL, disk_gb INTEGER NOT NULL, started_at TEXT NOT NULL,
-    spec BLOB NOT NULL, PRIMARY KEY (server, host)) WITHOUT ROWID;
-CREATE INDEX IF NOT EXISTS guests_host ON guests (host);
+    spec BLOB NOT NULL, PRIMARY KEY (server, host));
+CREATE INDEX IF NOT EXISTS guests_usage ON guests (host, server, power_state, vcpus, memory_mb, disk_gb);
+DROP INDEX IF EXISTS guests_host;
 CREATE TABLE IF NOT EXISTS first_start (one INTEGER PRIMARY KEY, moment TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS held (
     host TEXT NOT NULL, server TEXT NOT NULL, numa_topology TEXT NOT NULL, pci_devices TEXT NOT NULL,
