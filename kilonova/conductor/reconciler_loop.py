@@ -71,6 +71,7 @@ _FULL_SCANS: Final = (
 )
 """Reconcilers that read the whole cloud in each run, and find nothing in a healthy one."""
 _RECOVERY_S = 300.0  # after a start, which may follow a restore or a power failure
+_SECOND_SCAN_S = 240.0  # after a start; it covers the servers whose resumed workflows hid them from the first scan
 _MAX_FINDINGS_SHOWN = 1000  # findings in a response
 INITIAL_DELAY_S = 20.0
 """By then agents have sent heartbeats, and conductors have resumed the workflows of the last run."""
@@ -181,20 +182,24 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
     return repaired
 
 
-def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: float, uptime: float) -> float:
+def get_delay(
+    row: Reconciler, state: ReconcilerState, *, took: float, cpu: float, uptime: float, healthy: bool = False
+) -> float:
     """Return the seconds until the reconciler `row` should run again.
 
     took, cpu: the wall time and CPU time of its last run.
     uptime: seconds since the conductor started.
+    healthy: since then, no reconciler has failed or found an inconsistency.
 
     A reconciler that scans the whole cloud is delayed further, so that it uses only a fixed share of a CPU core. That
-    extra delay does not apply shortly after the start, and ends when one of the reconciler's repairs is due.
+    extra delay ends when one of the reconciler's repairs is due. Shortly after the start it applies only to a healthy
+    cloud, which is scanned at least twice in that time.
     """
     usual = max(row.interval * ids.uniform(0.8, 1.2), _DELAY_FACTOR * took)
-    if row.find not in _FULL_SCANS or uptime < _RECOVERY_S:
+    if row.find not in _FULL_SCANS or (uptime < _RECOVERY_S and not healthy):
         return usual
-    now = clock.monotonic()
-    return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(finding.due - now for finding in state.suspects.values())))
+    now, longest = clock.monotonic(), _SECOND_SCAN_S - uptime if uptime < _SECOND_SCAN_S else MAX_DELAY_S
+    return max(usual, min(cpu / _CORE_SHARE, longest, *(finding.due - now for finding in state.suspects.values())))
 
 
 def _repair(row: Reconciler, state: ReconcilerState, findings: list[Finding]) -> tuple[list[Finding], list[Exception]]:
@@ -255,6 +260,7 @@ class ReconcilerLoop:
         pause = partial(runtime.get().wait, self.periodic.stopping)
         self._states = {row.name: ReconcilerState(pause) for row in self._rows}
         self.leaks: Counter[str] = Counter()
+        self._healthy = True
 
     def handlers(self) -> dict[str, Handler]:
         """Return the conductor's RPC handlers with which operators list and run reconcilers."""
@@ -325,12 +331,22 @@ class ReconcilerLoop:
 
     def _run_periodically(self, row: Reconciler) -> float:
         """Run a reconciler, and return the seconds until its next run."""
-        started, cpu = clock.monotonic(), time.thread_time()
+        started, cpu, state, is_clean = clock.monotonic(), time.thread_time(), self._states[row.name], False
         try:
-            self.run(row.name)
+            is_clean = not (self.run(row.name) or state.suspects)
         except KilonovaError as error:
             LOG.warning("Reconciler %s could not finish and will run again: %s", row.name, error.text)
         except Exception as error:
             log_failure(LOG, error, "Reconciler %s failed", row.name)
         ended, cpu = clock.monotonic(), time.thread_time() - cpu
-        return get_delay(row, self._states[row.name], took=ended - started, cpu=cpu, uptime=ended - self._created_at)
+        uptime = ended - self._created_at
+        if self._healthy and not is_clean and uptime < _RECOVERY_S:
+            self._begin_recovery(row)
+        return get_delay(row, state, took=ended - started, cpu=cpu, uptime=uptime, healthy=self._healthy)
+
+    def _begin_recovery(self, cause: Reconciler) -> None:
+        """End the long pauses of the other full scans, because one repair can uncover the need for another."""
+        self._healthy = False
+        for row in self._rows:
+            if row.find in _FULL_SCANS and row is not cause:
+                self.periodic.run_soon(row.name, row.interval)

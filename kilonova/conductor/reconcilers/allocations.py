@@ -51,9 +51,9 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
                 break
             after = batch[-1].id
             held = _fetch_allocations(api, state, [node.uuid for node in batch])
-            yield from _find_orphans(api, _get_server_consumers(held))
             with cell.database.read() as connection:
                 hosted = reconciliation.list_idle_on_hosts(connection, [node.host for node in batch])
+            yield from _find_orphans(api, _get_server_consumers(held) - {server.uuid for server in hosted})
             for server in hosted:
                 if server.compute_id in held and server.uuid not in held[server.compute_id]:
                     text = f"Server {server.uuid} held nothing of its host {server.host} in Placement; it is claimed"

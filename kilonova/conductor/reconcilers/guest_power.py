@@ -8,11 +8,11 @@ ones.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
-from kilonova.bus.calls import Guest, Guests
+from kilonova.bus.calls import Guest
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import protection
@@ -23,7 +23,7 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import actions, host_recoveries, reconciliation, servers
+from kilonova.db.queries import actions, reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
@@ -39,21 +39,18 @@ def is_on(guest: Guest) -> bool:
     return guest.power_state not in _OFF
 
 
-def find_differences(api: ApiContext, cell: Cell, response: Guests, stop: StopGuest) -> Iterator[Finding]:
+def find_differences(
+    api: ApiContext, cell: Cell, idle: Sequence[IdleServerRow], guests: Iterable[Guest], stop: StopGuest
+) -> Iterator[Finding]:
     """Yield a problem to repair for each server whose recorded power state differs from its guest's.
 
-    response: an agent's list of guests.
+    idle: the idle servers of some hosts, read after `guests`.
+    guests: an agent's list of the guests on these hosts.
     stop: a function that powers a guest off.
     """
-    by_server = {(guest.server, guest.host): guest for guest in response.guests}
+    by_server = {(guest.server, guest.host): guest for guest in guests}
     with cell.database.read() as connection:
-        fenced = host_recoveries.list_evacuating_hosts(connection).intersection(response.hosts)
-        idle = reconciliation.list_idle_on_hosts(connection, [host for host in response.hosts if host not in fenced])
         moving = reconciliation.find_migrating_servers(connection, [server.uuid for server in idle])
-    for host in sorted(fenced):  # a finding, so that the next run compares its guests again
-        yield Finding(
-            f"fenced {host}", f"The guests of host {host} stay off until its recovery ends", None, routine=True
-        )
     for server in idle:
         guest = by_server.get((server.uuid, server.host))
         if server.uuid in moving:

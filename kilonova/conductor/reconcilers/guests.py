@@ -20,7 +20,7 @@ differences. The machine type and device models of guests are stored if their se
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -49,7 +49,7 @@ from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
 from kilonova.core.server import Server
-from kilonova.db.queries import reconciliation, servers
+from kilonova.db.queries import host_recoveries, reconciliation, servers
 from kilonova.db.queries.reconciliation import Agent, ServerStateRow
 
 _BATCH = 500  # hosts in one call
@@ -88,8 +88,18 @@ def _compare(api: ApiContext, cell: Cell, agent: Agent, *, choices: bool) -> Ite
     """Compare the guests that an agent runs with the servers in the cell's database."""
     for hosts in _batch_hosts(cell, agent):
         response = api.bus.call(list_guests, ListGuests(hosts, choices), to=agent.id)
-        yield from _find_orphans(api, cell, agent, response)
-        yield from guest_power.find_differences(api, cell, response, partial(_stop, api, agent))
+        with cell.database.read() as connection:
+            fenced = host_recoveries.list_evacuating_hosts(connection).intersection(response.hosts)
+            idle = reconciliation.list_idle_on_hosts(
+                connection, [host for host in response.hosts if host not in fenced]
+            )
+        expected = {(server.uuid, server.host) for server in idle}
+        unexpected = [guest for guest in response.guests if (guest.server, guest.host) not in expected]
+        yield from _find_orphans(api, cell, agent, unexpected)
+        for host in sorted(fenced):  # a finding, so that the next run compares its guests again
+            text = f"The guests of host {host} stay off until its recovery ends"
+            yield Finding(f"fenced {host}", text, None, routine=True)
+        yield from guest_power.find_differences(api, cell, idle, response.guests, partial(_stop, api, agent))
         yield from _find_missing_choices(cell, response)
 
 
@@ -100,16 +110,16 @@ def _batch_hosts(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
         yield tuple(hosts[start : start + _BATCH])
 
 
-def _find_orphans(api: ApiContext, cell: Cell, agent: Agent, response: Guests) -> Iterator[Finding]:
-    uuids = sorted({guest.server for guest in response.guests})
+def _find_orphans(api: ApiContext, cell: Cell, agent: Agent, guests: Sequence[Guest]) -> Iterator[Finding]:
+    uuids = sorted({guest.server for guest in guests})
     with cell.database.read() as connection:
         moving = reconciliation.find_migrating_servers(connection, uuids)
         known = reconciliation.get_server_states(connection, uuids)
-    outside_cell = find_idle_servers(api, {guest.server for guest in response.guests if guest.server not in known})
+    outside_cell = find_idle_servers(api, set(uuids) - known.keys())
     for other in api.cells if outside_cell else ():  # a server that was resized to another cell has its original here
         with other.database.read() as connection:
             moving |= reconciliation.find_migrating_servers(connection, sorted(outside_cell))
-    for guest in response.guests:
+    for guest in guests:
         server = known.get(guest.server)
         key, subject = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
         if server is not None:

@@ -12,7 +12,7 @@ would take that as proof that the server was deleted.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -24,6 +24,7 @@ from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import actions, block_devices, build_requests, reconciliation, servers
+from kilonova.db.queries.reconciliation import ServerUsageRow
 from kilonova.workflows.moves.change_cell import delete_unmapped
 
 _RESTORING_ACTIONS: Final = ("restore", "resetState")
@@ -31,12 +32,26 @@ _RESTORING_ACTIONS: Final = ("restore", "resetState")
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield a problem to repair for each instance mapping that disagrees with the servers in the cells."""
-    yield from _find_without_server(api, state)
+    existing: set[str] = set()
     for cell in api.cells.list_all():
-        yield from _find_wrong_mappings(api, state, cell)
+        for batch in _iter_idle_pages(state, cell):
+            existing.update(server.uuid for server in batch)
+            yield from _find_wrong_mappings(api, cell, batch)
+    yield from _find_without_server(api, state, existing)
 
 
-def _find_without_server(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
+def _iter_idle_pages(state: ReconcilerState, cell: Cell) -> Iterator[list[ServerUsageRow]]:
+    after: ServerUsageRow | None = None
+    while not state.pause(0):
+        with cell.database.read() as connection:
+            batch = reconciliation.list_idle_page(connection, after)
+        if not batch:
+            return
+        after = batch[-1]
+        yield batch
+
+
+def _find_without_server(api: ApiContext, state: ReconcilerState, existing: Container[str]) -> Iterator[Finding]:
     after = 0
     while not state.pause(0):
         with api.cells.api.read() as connection:
@@ -44,7 +59,7 @@ def _find_without_server(api: ApiContext, state: ReconcilerState) -> Iterator[Fi
         if not batch:
             return
         after = batch[-1][0]
-        for uuid, row in find_idle_servers(api, [uuid for _, uuid, _ in batch]).items():
+        for uuid, row in find_idle_servers(api, [uuid for _, uuid, _ in batch if uuid not in existing]).items():
             if row is None:
                 text = f"Server {uuid} is in no cell. Repair: record it as deleted, which frees its guest and devices"
                 yield Finding(
@@ -61,39 +76,32 @@ def _queue_for_delete(api: ApiContext, uuid: str) -> bool:
     return True
 
 
-def _find_wrong_mappings(api: ApiContext, state: ReconcilerState, cell: Cell) -> Iterator[Finding]:
-    after: reconciliation.ServerUsageRow | None = None
-    while not state.pause(0):
-        with cell.database.read() as connection:
-            batch = reconciliation.list_idle_page(connection, after)
-        if not batch:
-            break
-        after = batch[-1]
-        with api.cells.api.read() as connection:
-            mappings = build_requests.get_mappings(connection, [server.uuid for server in batch])
-        for server in batch:
-            uuid, mapping = server.uuid, mappings.get(server.uuid)
-            if mapping is None:
-                text = f"No mapping knew server {uuid} of cell {cell.name}; it has one again"
-                yield Finding(f"unmapped {uuid}", text, partial(_restore_mapping, api, cell, uuid))
-            elif mapping.cell_uuid not in (None, cell.uuid):
-                text = f"Server {uuid} is in cell {cell.name}, and its mapping names another; one of the two is kept"
-                yield Finding(f"elsewhere {uuid}", text, partial(_resolve_cell_conflict, api, cell, mapping))
-            elif server.vm_state == states.SOFT_DELETED:
-                if not mapping.queued_for_delete:
-                    text = f"Server {uuid} is soft-deleted; it is no longer counted"
-                    yield Finding(f"kept {uuid}", text, partial(_queue_for_delete, api, uuid))
-            elif mapping.queued_for_delete:
-                if _was_restored(cell, uuid):
-                    text = f"Server {uuid} was restored after its deletion; it is counted again"
-                    yield Finding(f"back {uuid}", text, partial(_unqueue_for_delete, api, uuid))
-                    continue
-                text = f"Server {uuid} of cell {cell.name} was deleted before; it is deleted again"
-                yield Finding(f"undead {uuid}", text, partial(_delete, api, cell, uuid))
-            elif (mapping.vcpus, mapping.memory_mb) != (server.vcpus, server.memory_mb):
-                size = f"{server.vcpus} cores and {server.memory_mb} MiB"
-                text = f"Server {uuid} did not count against quotas with its {size}; it does now"
-                yield Finding(f"resized {uuid}", text, partial(_copy_size, api, cell, uuid))
+def _find_wrong_mappings(api: ApiContext, cell: Cell, batch: Sequence[ServerUsageRow]) -> Iterator[Finding]:
+    with api.cells.api.read() as connection:
+        mappings = build_requests.get_mappings(connection, [server.uuid for server in batch])
+    for server in batch:
+        uuid, mapping = server.uuid, mappings.get(server.uuid)
+        if mapping is None:
+            text = f"No mapping knew server {uuid} of cell {cell.name}; it has one again"
+            yield Finding(f"unmapped {uuid}", text, partial(_restore_mapping, api, cell, uuid))
+        elif mapping.cell_uuid not in (None, cell.uuid):
+            text = f"Server {uuid} is in cell {cell.name}, and its mapping names another; one of the two is kept"
+            yield Finding(f"elsewhere {uuid}", text, partial(_resolve_cell_conflict, api, cell, mapping))
+        elif server.vm_state == states.SOFT_DELETED:
+            if not mapping.queued_for_delete:
+                text = f"Server {uuid} is soft-deleted; it is no longer counted"
+                yield Finding(f"kept {uuid}", text, partial(_queue_for_delete, api, uuid))
+        elif mapping.queued_for_delete:
+            if _was_restored(cell, uuid):
+                text = f"Server {uuid} was restored after its deletion; it is counted again"
+                yield Finding(f"back {uuid}", text, partial(_unqueue_for_delete, api, uuid))
+                continue
+            text = f"Server {uuid} of cell {cell.name} was deleted before; it is deleted again"
+            yield Finding(f"undead {uuid}", text, partial(_delete, api, cell, uuid))
+        elif (mapping.vcpus, mapping.memory_mb) != (server.vcpus, server.memory_mb):
+            size = f"{server.vcpus} cores and {server.memory_mb} MiB"
+            text = f"Server {uuid} did not count against quotas with its {size}; it does now"
+            yield Finding(f"resized {uuid}", text, partial(_copy_size, api, cell, uuid))
 
 
 def _resolve_cell_conflict(api: ApiContext, cell: Cell, mapping: build_requests.Mapping) -> bool:

@@ -27,7 +27,7 @@ from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_de
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import ids
 from kilonova.db.queries import reconciliation, servers
-from kilonova.db.queries.reconciliation import IdleServerRow, ServerStateRow
+from kilonova.db.queries.reconciliation import ServerPortsRow, ServerStateRow
 from kilonova.workflows.moves.sync_services import bind_ports
 
 _HOST_BATCH = 100  # hosts whose ports are compared in one batch
@@ -42,17 +42,15 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
                 return
             ports = api.network.list_ports(**{"binding:host_id": hosts}, fields=_FIELDS)
             with cell.database.read() as connection:
-                idle = reconciliation.list_idle_on_hosts(connection, hosts)
-            used = {(vif["id"], server.uuid) for server in idle for vif in server.network_info}
+                idle = reconciliation.list_ports_on_hosts(connection, hosts)
+            used = {(port, server.uuid) for server in idle for port in server.ports}
             yield from _find_unused_ports(
                 api, [port for port in ports if (port["id"], _get_server_uuid(port)) not in used]
             )
             settled = (port for port in ports if MIGRATING_TO not in _get_profile(port))
             bound = {(port["id"], port["device_id"], port["binding:host_id"]) for port in settled}
             for server in idle:
-                missing = [
-                    vif["id"] for vif in server.network_info if (vif["id"], server.uuid, server.host) not in bound
-                ]
+                missing = [port for port in server.ports if (port, server.uuid, server.host) not in bound]
                 if missing and not state.pause(0):
                     yield from _find_missing_ports(api, cell, server, missing)
 
@@ -72,7 +70,7 @@ def _batch_hosts(cell: Cell) -> Iterator[list[str]]:
 # -- interfaces without their port -------------------------------------------------------------------------------------
 
 
-def _find_missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, missing: list[str]) -> Iterator[Finding]:
+def _find_missing_ports(api: ApiContext, cell: Cell, server: ServerPortsRow, missing: list[str]) -> Iterator[Finding]:
     """Yield a repair for each interface of a server whose port is missing, on another host or marked migrating."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:

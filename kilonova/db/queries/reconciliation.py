@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
@@ -25,8 +25,9 @@ _SERVER_STATES = sa.select(
 ).where(_I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 # An expression in place of the column, so that SQLite does not begin with all servers that have no task_state.
 _IDLE = (_I.deleted == sa.false(), sa.func.coalesce(_I.task_state, "") == "", sa.not_(_HAS_WORKFLOW))
-_IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.network_info, _I.compute_id)
+_IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.compute_id)
 _ON_HOSTS = sa.select(*_IDLE_COLUMNS).where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), *_IDLE)
+_INTERFACES_ON_HOSTS = _ON_HOSTS.with_only_columns(_I.uuid, _I.host, _I.network_info)
 _CREATED, _ID = sa.bindparam("b_created", type_=_I.created_at.type), sa.bindparam("b_id", type_=sa.Integer)
 _IDLE_PAGE = (  # follows a partial index; ordering by id would read all deleted servers too
     sa.select(_I.id, _I.uuid, _I.vcpus, _I.memory_mb, _I.created_at, _I.vm_state)
@@ -140,7 +141,7 @@ class Node(NamedTuple):
 
 
 class IdleServerRow(NamedTuple):
-    """A server on a host that has no task_state and no unfinished workflow. network_info: its VIFs."""
+    """A server on a host that has no task_state and no unfinished workflow."""
 
     id: int
     uuid: str
@@ -148,8 +149,15 @@ class IdleServerRow(NamedTuple):
     vm_state: str
     power_state: int
     version: int
-    network_info: list[dict[str, Any]]
     compute_id: str | None
+
+
+class ServerPortsRow(NamedTuple):
+    """An idle server on a host. ports: the port ids of its interfaces."""
+
+    uuid: str
+    host: str
+    ports: tuple[str, ...]
 
 
 class VolumeAttachmentRow(NamedTuple):
@@ -182,6 +190,12 @@ def get_server_states(connection: Connection, uuids: Sequence[str]) -> dict[str,
 def list_idle_on_hosts(connection: Connection, hosts: Sequence[str]) -> list[IdleServerRow]:
     """Return the servers on these hosts that have no task_state and no unfinished workflow."""
     return [IdleServerRow(*row) for row in connection.execute(_ON_HOSTS, {"b_hosts": list(hosts)})]
+
+
+def list_ports_on_hosts(connection: Connection, hosts: Sequence[str]) -> list[ServerPortsRow]:
+    """Return the ports of the servers on these hosts that have no task_state and no unfinished workflow."""
+    rows = connection.execute(_INTERFACES_ON_HOSTS, {"b_hosts": list(hosts)})
+    return [ServerPortsRow(uuid, host, tuple(vif["id"] for vif in vifs)) for uuid, host, vifs in rows]
 
 
 def list_idle_page(connection: Connection, after: ServerUsageRow | None) -> list[ServerUsageRow]:
