@@ -3,6 +3,9 @@
 `python -m benchmarks.growth` creates a few hundred servers through the API, copies the cloud once for each size, fills
 the copies by duplicating rows (`server_copies`), starts them all and sends each the same requests in turn. Further
 clouds have as many servers as the smallest, but also rows of deleted servers (`--deleted`) or more hosts (`--hosts`).
+
+Reconcilers read the whole cloud, so their cost grows with it. The requests are measured after the first run of all
+reconcilers, whose CPU has its own row.
 """
 
 from __future__ import annotations
@@ -24,9 +27,11 @@ from benchmarks.cloud import wait_until_idle
 from benchmarks.growth_requests import PROBE, READS, RequestParameters, build_request, create, delete
 from benchmarks.process import run_cloud
 from benchmarks.target import Api, Target, log_in
+from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 
 WORK = ("create → ACTIVE", "delete")
 REQUESTS = (*READS, *WORK)
+BACKGROUND = "background, until all reconcilers have run"
 READING_S = 0.3
 """Seconds for which each read request is repeated in a round."""
 BURST = 40
@@ -70,6 +75,7 @@ def make_template(directory: Path, living: int, deleted: int, hosts: int) -> Tem
     (directory / "kilonova.conf").write_text(_HOSTS)
     ranges = ("--private-cidr", server_copies.NETWORK, "--public-cidr", "127.64.0.0/16")
     with _run_cloud(state, hosts, ranges) as target:
+        wait_until_idle(target)
         network = Api(target.urls["network"], target.token)
         network.call("PUT", f"/v2.0/quotas/{target.project}", {"quota": {"port": -1}})
         gone = create(target, "gone-{:04d}", deleted, "grown") if deleted else []
@@ -95,9 +101,7 @@ def fill(template: Template, size: Size, state: Path) -> None:
 def _run_cloud(state: Path, hosts: int, options: Sequence[str] = ()) -> Iterator[Target]:
     options = ("--config-file", str(state.parent / "kilonova.conf"), *options)
     with run_cloud(state, hosts, options=options) as cloud:
-        target = log_in(state.name, cloud.login, [cloud.pid])
-        wait_until_idle(target)
-        yield target
+        yield log_in(state.name, cloud.login, [cloud.pid])
 
 
 def _prepare_request_context(target: Target, page: int) -> RequestParameters:
@@ -117,6 +121,14 @@ def get_cpu_seconds(target: Target) -> float:
     """Return the CPU seconds that the cloud's single process has used, with microsecond precision."""
     (pid,) = target.roots
     return time.clock_gettime(~pid << 3 | 2)  # the id that clock_getcpuclockid(3) gives
+
+
+def _measure_first_reconciliation(targets: Sequence[Target], ready_cpu: Sequence[float]) -> list[float]:
+    """Wait until each reconciler of newly started clouds has run, and return the CPU milliseconds since `ready_cpu`."""
+    time.sleep(INITIAL_DELAY_S + len(RECONCILERS))
+    for target in targets:
+        wait_until_idle(target)
+    return [(get_cpu_seconds(target) - before) * 1000 for target, before in zip(targets, ready_cpu, strict=True)]
 
 
 def _measure_read(subject: RequestParameters, name: str) -> list[float]:
@@ -162,7 +174,7 @@ def measure(subjects: Sequence[RequestParameters], requests: Sequence[str], roun
 
 def find_too_expensive(costs: Costs, ceiling: float) -> list[str]:
     """Return the requests that cost more than `ceiling` times as much in some cloud as in the first cloud."""
-    return [name for name, values in costs.items() if max(values) > ceiling * values[0]]
+    return [name for name, values in costs.items() if name in REQUESTS and max(values) > ceiling * values[0]]
 
 
 def remeasure_outliers(subjects: Sequence[RequestParameters], costs: Costs, ceiling: float, rounds: int) -> Costs:
@@ -189,15 +201,20 @@ def measure_sizes(
         directory = Path(name)
         most = max(size.deleted for size in sizes)
         source = make_template(directory, template, min(template, most), min(size.hosts for size in sizes))
-        subjects = []
         for number, size in enumerate(sizes):
             _log(f"making {size}")
             fill(source, size, directory / f"cloud{number}")
-            target = clouds.enter_context(_run_cloud(directory / f"cloud{number}", size.hosts))
-            subjects.append(_prepare_request_context(target, min(1000, *(cloud_size.servers for cloud_size in sizes))))
+        _log("starting the clouds, and waiting for their reconcilers")
+        targets, ready_cpu = [], []
+        for number, size in enumerate(sizes):
+            targets.append(clouds.enter_context(_run_cloud(directory / f"cloud{number}", size.hosts)))
+            ready_cpu.append(get_cpu_seconds(targets[-1]))
+        background = _measure_first_reconciliation(targets, ready_cpu)
+        page = min(1000, *(size.servers for size in sizes))
+        subjects = [_prepare_request_context(target, page) for target in targets]
         _log("measuring")
         costs = measure(subjects, requests, rounds)
-        return remeasure_outliers(subjects, costs, ceiling, rounds) if ceiling else costs
+        return (remeasure_outliers(subjects, costs, ceiling, rounds) if ceiling else costs) | {BACKGROUND: background}
 
 
 # -- the command ----------------------------------------------------------------------------------------------------
@@ -208,9 +225,13 @@ def format_table(sizes: Sequence[Size], costs: Costs) -> str:
     heads = [_format_title(sizes[0], sizes[0]), *(_format_title(size, sizes[0]) for size in sizes[1:])]
     lines = ["| request | " + " | ".join(heads) + " |", "| --- " * (len(sizes) + 1) + "|"]
     for name, values in costs.items():
-        cells = [f"{values[0]:.3g}", *(f"{value:.3g} ({value / values[0]:.1f})" for value in values[1:])]
+        cells = [_format_cost(values[0]), *(f"{_format_cost(value)} ({value / values[0]:.2f})" for value in values[1:])]
         lines.append("| " + " | ".join([name, *cells]) + " |")
     return "\n".join(lines)
+
+
+def _format_cost(milliseconds: float) -> str:
+    return f"{milliseconds:.3g}" if milliseconds < 100 else f"{milliseconds:,.0f}"
 
 
 def _format_title(size: Size, first: Size) -> str:
