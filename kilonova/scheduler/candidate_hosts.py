@@ -275,11 +275,13 @@ def query_candidates(
 
     The response is None after an error, which the client has logged. A flavor with pinned CPUs is queried as PCPU and
     again as VCPU, because hosts of older releases report all CPUs as VCPU. The candidates of the second query come
-    last.
+    last. It is left out if the first reaches the limit, because a host beyond that limit would be claimed as VCPU.
     """
     query = to_query(spec, additions, in_tree=in_tree, limit=limit)
     response = client.get_allocation_candidates(query, VERSION)
     if not pins_all_cpus(spec) or settings.disable_fallback_pcpu_query:
+        return query, response
+    if response is not None and limit is not None and len(response.allocation_requests) >= limit:
         return query, response
     LOG.debug("Also querying for VCPU, because hosts of an older release report pinned CPUs as VCPU")
     fallback = to_query(spec, additions, in_tree=in_tree, limit=limit, pinned=False)

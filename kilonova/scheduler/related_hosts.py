@@ -20,24 +20,27 @@ from kilonova.scheduler.request import Request
 
 RELATING_HINTS = ("group", SAME_HOST_HINT, DIFFERENT_HOST_HINT)
 """Scheduler hints that relate a server to other servers."""
-_JOINING_POLICIES = (AFFINITY, "soft-affinity")
 
 
 @dataclass(frozen=True, slots=True)
 class RelatedHosts:
-    """The names of the hosts that a request requires or prefers (`joined`), and of those it keeps away from."""
+    """The names of the hosts that a request requires or prefers (`joined`), and of those it keeps away from.
+
+    only_joined: the request accepts no host but those in `joined`.
+    """
 
     joined: frozenset[str]
     avoided: frozenset[str]
+    only_joined: bool
 
     def are_enough(self, passing: Collection[str], needed: int) -> bool:
         """Return whether the hosts that passed the filters make those beyond the limit unnecessary.
 
         needed: the number of servers and alternates.
         """
-        if self.joined:
-            return not self.joined.isdisjoint(passing)
-        return sum(host not in self.avoided for host in passing) >= needed
+        if self.joined and self.joined.isdisjoint(passing):
+            return False
+        return self.only_joined or sum(host not in self.avoided for host in passing) >= needed
 
 
 def find_related_hosts(request: Request, targets: Sequence[HostRow]) -> RelatedHosts | None:
@@ -48,11 +51,13 @@ def find_related_hosts(request: Request, targets: Sequence[HostRow]) -> RelatedH
     spec, group = request.spec, request.group
     if not (spec.group or targets or any(hint in spec.scheduler_hints for hint in RELATING_HINTS)):
         return None
-    joined, avoided = _get_hinted_hosts(request, SAME_HOST_HINT), _get_hinted_hosts(request, DIFFERENT_HOST_HINT)
+    required, avoided = _get_hinted_hosts(request, SAME_HOST_HINT), _get_hinted_hosts(request, DIFFERENT_HOST_HINT)
+    preferred: set[str] = set()
     if group is not None:
-        (joined if group.policy in _JOINING_POLICIES else avoided).update(group.hosts)
-    joined.update(row.host for row in targets)
-    return RelatedHosts(frozenset(joined.difference(spec.ignore_hosts)), frozenset(avoided))
+        {AFFINITY: required, "soft-affinity": preferred}.get(group.policy, avoided).update(group.hosts)
+    required.update(row.host for row in targets)
+    ignored = set(spec.ignore_hosts)
+    return RelatedHosts(frozenset((required | preferred) - ignored), frozenset(avoided), bool(required - ignored))
 
 
 def _get_hinted_hosts(request: Request, hint: str) -> set[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kilonova.api.scheduler.decision_view import format_host_outcome
 from kilonova.bus.calls import Simulate
@@ -17,7 +18,7 @@ from kilonova.scheduler.host_cache import HostCache
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS
 from tests.scheduler.destinations import CONTEXT, ask, hosts, no_valid_host, scheduler
-from tests.scheduler.fake_cloud import Cloud, build_request_spec, recent_traces
+from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec, recent_traces
 
 LIMIT = 5
 NAMES = [f"h{number}" for number in range(30)]
@@ -96,9 +97,19 @@ def test_soft_anti_affinity_shares_no_host_while_one_beyond_the_limit_is_free(cl
     assert hosts(ask(made, join(cloud, "soft-anti-affinity", NAMES[:3])))[0][0] == "h29"
 
 
-def test_the_limit_costs_a_group_no_alternates(cloud: Cloud, made: Scheduler) -> None:
+@pytest.mark.parametrize(("policy", "members"), [("anti-affinity", []), ("soft-affinity", ["h0"])])
+def test_the_limit_costs_a_group_no_alternates(cloud: Cloud, made: Scheduler, policy: str, members: list[str]) -> None:
     disable(cloud, NAMES[1:-2])
-    assert hosts(ask(made, join(cloud, "anti-affinity", []))) == [["h0", "h28", "h29"]]
+    assert hosts(ask(made, join(cloud, policy, members))) == [["h0", "h28", "h29"]]
+
+
+def test_pinned_cpus_beyond_the_limit_are_not_claimed_as_shared_ones(cloud: Cloud) -> None:
+    cloud.add_hosts(*NAMES)
+    for name in NAMES:
+        cloud.provider(name).capacity |= {"PCPU": 8, "VCPU": 8 if name == "h20" else 0}
+    spec = join(cloud, "affinity", ["h20"], flavor=replace(SMALL, extra_specs={"hw:cpu_policy": "dedicated"}))
+    ask(scheduler(cloud, max_placement_results=LIMIT, enabled_filters=("ServerGroupAffinityFilter",)), spec)
+    assert (cloud.provider("h20").used["PCPU"], cloud.placement.used("VCPU")) == (1, 0)
 
 
 @pytest.mark.parametrize(("policy", "most"), [("anti-affinity", 0), ("anti-affinity", 2), ("soft-anti-affinity", 0)])
@@ -111,9 +122,10 @@ def test_one_request_spreads_over_more_hosts_than_the_limit(
     assert cloud.placement.used() == len(servers)
 
 
-def test_affinity_finds_the_only_host_with_room_for_all_servers(cloud: Cloud, made: Scheduler) -> None:
+def test_affinity_finds_the_only_host_with_room_for_all_servers(cloud: Cloud) -> None:
+    cloud.add_hosts(*NAMES)
     cloud.add_hosts("large", memory_mb=10**6)
-    roomy = scheduler(cloud, max_placement_results=20)
+    roomy = scheduler(cloud, max_placement_results=20)  # enough hosts pass, so the first attempt claims some
     found = hosts(ask(roomy, join(cloud, "affinity", []), *(ids.new_uuid() for _ in range(9))))
     assert {row[0] for row in found} == {"large"}
     assert cloud.placement.used() == 9, "the claims of the first attempt are released"

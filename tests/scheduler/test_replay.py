@@ -99,3 +99,9 @@ def test_a_recording_is_read_as_it_was_written_and_another_document_is_refused_i
     for wrong in unusable:
         with pytest.raises(RecordingInvalid, match=r"^The recording cannot be used: .*\.$"):
             scheduling_recording.read(wrong)
+
+
+def test_a_group_gets_hosts_beyond_the_limit_of_candidates() -> None:
+    apart = RecordedRequest(spec(group=GroupSpec(uuid="g", policy="anti-affinity")), 4, True)
+    result = replay(recorded(apart), ReplayOptions(SchedulerSettings(max_placement_results=1)))
+    assert sorted(result.placements.values()) == ["h0", "h1", "h2", "h3"]

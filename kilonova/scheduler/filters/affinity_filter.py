@@ -17,13 +17,12 @@ def _prepare(request: Request) -> Check | None:
     if not others:  # the only member may move anywhere
         return None
     uncertain = find_uncertain_hosts(AFFINITY, others) - group.hosts_of(request.server)
+    elsewhere = fail(ELSEWHERE, ", ".join(sorted(group.count)))
 
     def check(state: HostState) -> Verdict:
         if state.host in uncertain:
             return fail(MOVING)
-        if state.host in group.count:
-            return PASS
-        return fail(ELSEWHERE, ", ".join(sorted(group.count)))
+        return PASS if state.host in group.count else elsewhere
 
     return check
 
