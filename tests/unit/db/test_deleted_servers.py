@@ -52,6 +52,22 @@ def test_a_look_at_all_servers_reads_no_deleted_ones(cell: Database) -> None:
     engine.dispose()
 
 
+def test_a_look_at_a_host_reads_only_its_own_servers(cell: Database) -> None:
+    others = [server(f"s{number}", host=f"h{number % 100}", deleted=number % 2 == 0) for number in range(DELETED)]
+    own = server("own", host="here", task_state=None, network_info=[{"id": "port"}])
+    insert(cell, [*others, own])
+    analyse(cell, "instances")
+    engine = sa.create_engine(cell.url, isolation_level="AUTOCOMMIT")
+    with engine.connect() as connection:
+        scan, meter = ReadMeter(connection), ReadMeter(connection)
+        scan.execute(sa.select(sa.func.count()).where(instances.c.launched_on.is_(None)))
+        reader: Any = meter
+        assert [row.uuid for row in reconciliation.list_idle_on_hosts(reader, ["here"])] == [own.uuid]
+        assert reconciliation.list_ports_on_hosts(reader, ["here"]) == [(own.uuid, "here", ("port",))]
+        assert meter.cost < scan.cost / 10, meter.texts
+    engine.dispose()
+
+
 def test_a_look_at_all_mappings_reads_none_of_deleted_servers(api: Database) -> None:
     same = {"cell_uuid": ids.new_uuid(), "project_id": "p", "user_id": "u", "created_at": START}
     made = [{**same, "instance_uuid": ids.new_uuid(), "queued_for_delete": n < DELETED} for n in range(DELETED + 9)]
