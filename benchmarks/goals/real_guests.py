@@ -19,7 +19,7 @@ from pathlib import Path
 from statistics import mean
 
 from benchmarks.goals.report import Round, compare, format_table, log, run_in_turns
-from tests.openstack.access import CLOUD, ETC, HOSTS, await_heartbeats, control, output, wait_long
+from tests.openstack.access import CLOUD, ETC, HOSTS, await_heartbeats, control, output
 from tests.openstack.project import MIGRATE, Project, Server, new_project
 
 GUESTS, GOAL = 10, 2
@@ -30,7 +30,7 @@ _OPERATIONS = {
     "migrate": "Live migration",
     "drain": f"Drain of {GUESTS} guests",
 }
-_POLL_S, _REST_S = 0.25, 2.0
+_POLL_S, _REST_S, _TIMEOUT_S = 0.25, 2.0, 900.0
 _OPTIONS = "[DEFAULT]\ncpu_allocation_ratio = 16\nblock_device_allocate_retries_interval = 3\n"
 """Room for all guests on one host, and the default interval in place of the one that tests give Nova."""
 
@@ -110,7 +110,7 @@ class Operations:
     def _attach(self, guest: Server, volume: str) -> float:
         body = {"volumeAttachment": {"volumeId": volume}}
         attach = partial(self._project.member.compute.post, f"{guest.path}/os-volume_attachments", body)
-        return _time(attach, lambda: self._project.member.volume.get(f"/volumes?status=in-use&id={volume}")["volumes"])
+        return _time(attach, lambda: self._project.volume(volume)["status"] == "in-use")
 
     def _start_migration(self, guest: Server) -> None:
         self._admin.post(f"{guest.path}/action", {"os-migrateLive": MIGRATE})
@@ -140,7 +140,10 @@ def _time(start: Callable[[], object], is_done: Callable[[], object]) -> float:
     time.sleep(_REST_S)  # for what the previous operation does after its result
     started = time.perf_counter()
     start()
-    wait_long(is_done, interval=_POLL_S, backoff=1)
+    while not is_done():
+        if time.perf_counter() - started > _TIMEOUT_S:
+            raise TimeoutError(f"an operation has taken more than {_TIMEOUT_S:g} s")
+        time.sleep(_POLL_S)
     return time.perf_counter() - started
 
 

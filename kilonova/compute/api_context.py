@@ -20,6 +20,7 @@ from kilonova.clients.shares import Shares
 from kilonova.clients.volumes import Volumes
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
+from kilonova.core.concurrency.independent_calls import CallAll, in_turn
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.workflows.journal import get_tables
@@ -39,6 +40,7 @@ class ApiContext:
     passwords: encrypts the administrator passwords of new servers.
 
     journals: names of the databases whose workflows this process runs; None for all.
+    call_all: makes calls to other services that do not depend on each other.
     """
 
     cells: Cells
@@ -58,6 +60,7 @@ class ApiContext:
     journals: tuple[str, ...] | None = None
     notifications: Notifications = field(default_factory=lambda: Notifications(None))
     port_batches: PortBatches = field(default_factory=PortBatches)
+    call_all: CallAll = in_turn
 
     def databases(self) -> Sequence[str]:
         """Return the names of the databases whose workflows this process runs."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
@@ -27,6 +27,7 @@ from kilonova.conf import database_urls
 from kilonova.conf.load import ConfigError
 from kilonova.conf.url_templates import expand_transport_url
 from kilonova.core import clock
+from kilonova.core.concurrency.independent_calls import in_parallel
 from kilonova.core.errors import Invalid, Unavailable
 from kilonova.core.readiness import Check
 from kilonova.db.queries import api_transport_url, cell_mappings, hosts
@@ -78,9 +79,10 @@ class RegionConnections:
         return notifications.from_conf(self.conf)
 
     def create_api_context(self, journals: Sequence[str] | None = None) -> tuple[ApiContext, AgentDirectory]:
-        """Call `api_context.create_api_context` with these connections."""
+        """Call `api_context.create_api_context` with these connections. Its neighbours are other processes."""
         settings, keys = compute_settings.from_conf(self.conf), self.conf.password_keys
-        return create_api_context(settings, self.cells, self.bus, self.clients, self.notifier, keys, journals)
+        api, agents = create_api_context(settings, self.cells, self.bus, self.clients, self.notifier, keys, journals)
+        return replace(api, call_all=in_parallel), agents
 
     def list_checks(self, *, broker: bool = True, cell0: bool = False) -> list[Check]:
         """Return the readiness checks of a process that serves all cells, and is ready while one of them is up."""

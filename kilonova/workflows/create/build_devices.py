@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -69,7 +70,8 @@ def prepare_devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
             interval = api.settings.block_device_allocate_retries_interval
             if run.elapsed > api.settings.block_device_allocate_retries * interval:
                 raise VolumeCreationFailed(volume=volume["id"], state=volume["status"])
-            return Parked((), min(interval, 0.05 + run.elapsed), disks.store_volume_ids(volume_devices, volumes))
+            pause = min(interval, 0.05 + run.elapsed, 0.25 + run.elapsed / 8)
+            return Parked((), pause, disks.store_volume_ids(volume_devices, volumes))
     return _attach_volumes(api, run, server, mapped, volumes, attached, may_exist=may_exist)
 
 
@@ -111,13 +113,14 @@ def _attach_volumes(
     *,
     may_exist: bool,
 ) -> Done[BuildState]:
-    attachments: dict[str, dict[str, Any]] = {}
-    for device in block_device_volumes.select_volume_devices(mapped):
+    def attach(device: BlockDevice) -> tuple[str, dict[str, Any]]:
         volume = volumes[device.uuid]
         reserved = may_exist or device.source_type == "volume" or bool(volume.get("multiattach"))
-        new_attachment = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
-        attachments[device.uuid] = new_attachment
-        attached.append(new_attachment["id"])
+        attachment = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
+        attached.append(attachment["id"])
+        return device.uuid, attachment
+
+    attachments = dict(api.call_all([partial(attach, device) for device in mapped if device.uuid in volumes]))
     resolved = [
         msgspec.structs.replace(device, volume_id=volumes[device.uuid]["id"]) if device.uuid in volumes else device
         for device in mapped

@@ -5,6 +5,7 @@ Volumes get a second attachment, so that they stay reserved for the server which
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -100,7 +101,9 @@ def attach_volumes(api: ApiContext, run: MoveRun, server: Server) -> tuple[Block
     if server.host == get_source_host(run):  # the volume service refuses a second attachment to the same host
         return tuple(devices)
     sync_volumes(api, run)  # an earlier call may have left attachments
-    return tuple(_attach(api, run, server, device) if device.volume_id else device for device in devices)
+    volumes = [device for device in devices if device.volume_id]
+    attached = {one.uuid: one for one in api.call_all([partial(_attach, api, run, server, one) for one in volumes])}
+    return tuple(attached.get(device.uuid, device) for device in devices)
 
 
 def _attach(api: ApiContext, run: MoveRun, server: Server, device: BlockDevice) -> BlockDevice:

@@ -45,9 +45,8 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     _compare_hypervisors(api, run)
     _sync_if_lease_lost(api, run)
     server = with_port_devices(api, run, build_destination_server(api, run))
-    ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
-    vifs = tuple(_prepare_port(api, server, vif, ports.get(vif["id"])) for vif in server.network_info)
-    return Done(MoveState(vifs=vifs, devices=attach_volumes(api, run, server)))
+    vifs, devices = api.call_all([partial(_prepare_ports, api, server), partial(attach_volumes, api, run, server)])
+    return Done(MoveState(vifs=vifs, devices=devices))
 
 
 def announce(api: ApiContext, run: MoveRun) -> None:
@@ -85,6 +84,11 @@ def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
         raise DestinationUnsuitable(why=mismatch)
 
 
+def _prepare_ports(api: ApiContext, server: Server) -> tuple[Vif, ...]:
+    ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
+    return tuple(_prepare_port(api, server, vif, ports.get(vif["id"])) for vif in server.network_info)
+
+
 def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
     """Prepare a port for the destination host (`server.host`), and return its VIF there.
 
@@ -117,9 +121,12 @@ def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
     """Remove port bindings and volume attachments from every host but the one in the server's row."""
     _sync_if_lease_lost(api, run)
     server = get_server(api, run)
+    api.call_all([partial(_sync_ports, api, server), partial(sync_volumes, api, run)])
+
+
+def _sync_ports(api: ApiContext, server: Server) -> None:
     _sync_bindings(api, server)
     bind_ports(api, server, server.network_info)  # updates device_owner's zone, and clears migrating_to
-    sync_volumes(api, run)
 
 
 def _sync_bindings(api: ApiContext, server: Server) -> None:
