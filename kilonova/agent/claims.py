@@ -13,7 +13,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -26,6 +26,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.bus.port_devices import ChoosePortDevices, PortDevices
 from kilonova.core import clock, states
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.serialization import dump_host
 from kilonova.core.pci import mdev, ports

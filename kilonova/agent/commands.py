@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
@@ -28,6 +27,7 @@ from kilonova.bus.calls import (
 from kilonova.bus.guest import GuestSpec
 from kilonova.bus.rpc_method import Call
 from kilonova.core import context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, TryAgain, Unsupported
 from kilonova.virt.driver import (
     ColdMigration,

@@ -17,7 +17,7 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Any
 
@@ -35,6 +35,7 @@ from kilonova.core import context, phases, tracing
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
 from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, Inventory, NotInDriver, need
 

@@ -11,7 +11,6 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Final
@@ -22,6 +21,7 @@ from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply
 from kilonova.bus.interface import Bus
 from kilonova.core import clock, host_faults
 from kilonova.core.clock_skew import ClockSkewMonitor
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.core.humanize import format_list
 from kilonova.sql.transient_errors import log_failure

@@ -9,13 +9,13 @@ import hashlib
 import logging
 import threading
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.clients.images import Images
 from kilonova.clients.keys import KeyManager, KeyUnreadable
 from kilonova.conf.settings import option
 from kilonova.core import phases
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.image_data import ImageData
 

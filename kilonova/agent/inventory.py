@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -18,6 +18,7 @@ from kilonova.agent.provider_config import ProviderConfigInvalid, find_config
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.resource_reports import HostReport
 from kilonova.core import json, memory_encryption
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.pci import mdev
 from kilonova.core.pci.devices import AssignableDevice

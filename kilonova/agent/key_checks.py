@@ -6,7 +6,7 @@ It verifies images, stops no guest that could not start again, and deletes the k
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from kilonova.agent.image_signatures import ImageUntrusted, ImageVerifier, Signa
 from kilonova.bus.guest import GuestSpec, Image
 from kilonova.bus.guest_commands import Destroy, MigrateDiskAndPowerOff, Power, Reboot, Rebuild, Rescue, Spawn
 from kilonova.core import states
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.virt.driver import Driver, GuestUnharmed, Lifecycle, need, offers
 from kilonova.virt.guest_keys import GuestKeys

@@ -12,7 +12,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 import msgspec
@@ -26,6 +25,7 @@ from kilonova.bus.interface import Bus
 from kilonova.bus.live_migration import Phase, Plan, Progress, Steering
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import TryAgain, Unavailable
 from kilonova.virt.driver import Driver, need, offers
 from kilonova.virt.live_migration import Intervention, LiveMigration, MigrationAborted

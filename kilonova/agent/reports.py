@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from kilonova.agent import inventory
 from kilonova.agent.claims import NO_FREE_RESOURCES, Claims, FreeResources
@@ -21,6 +21,7 @@ from kilonova.bus import calls
 from kilonova.bus.interface import Bus
 from kilonova.bus.resource_reports import HostReport, HostReports
 from kilonova.core import host_faults
+from kilonova.core.data_classes import dataclass
 from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.virt.driver import Driver, Inventory, need
 from kilonova.virt.host import HostState, Usage

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from difflib import get_close_matches
 from fractions import Fraction
 from typing import Final
 
 from kilonova.conf.errors import ConfigError
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.host import CellFacts
 
 LOG = logging.getLogger(__name__)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from kilonova.conf.config_files import describe_invalid
 from kilonova.conf.groups.devices import build_type_options
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
+from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.addresses import is_address
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
 from kilonova.core.pci.mdev import MdevType

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -36,6 +36,7 @@ from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.core import clock
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.pool import Executor
+from kilonova.core.data_classes import dataclass
 from kilonova.core.metrics import Meters
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import takeover

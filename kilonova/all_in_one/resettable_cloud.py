@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import copy_context
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,6 +26,7 @@ from kilonova.conf.overrides import Overlay
 from kilonova.core import seeded_random
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import preserved
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, KilonovaError, TryAgain
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import tokens

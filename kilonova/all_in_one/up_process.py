@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 import socket
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -23,6 +22,7 @@ from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.core import log, tracing
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.http import session_path
 from kilonova.http.long_polling import TaskWaits

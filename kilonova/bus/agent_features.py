@@ -8,12 +8,12 @@ is written as `method`, `Struct.field` or `Struct.field=value`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 
 from kilonova.bus.rpc_method import Call
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 from kilonova.core.releases import OLDEST_AGENT_RELEASE, is_older
 

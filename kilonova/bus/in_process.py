@@ -10,7 +10,6 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, cast
 
 from kilonova.bus import codec
@@ -20,6 +19,7 @@ from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context, current
+from kilonova.core.data_classes import dataclass
 from kilonova.sql.open_transaction import in_transaction
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
+
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,12 @@ the contents of payloads.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 
 MAX_QUEUED: Final = 20_000
 """Enough for a thousand new servers, with `instance.update` and in both formats."""
@@ -56,7 +56,7 @@ class Notifications:
         sender: Callable[[], Sender] | None,
         formats: frozenset[bool] = frozenset((True, False)),
         queued: int = MAX_QUEUED,
-        options: NotificationOptions = NotificationOptions(),
+        options: NotificationOptions = NotificationOptions(),  # noqa: B008 (frozen)
     ) -> None:
         self.options = options
         self._create_sender, self._formats = sender, formats if sender is not None else frozenset()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.bus.transport_url import parse_location
 from kilonova.cells.cell_databases import CELL0
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.url_templates import expand_database_url, expand_transport_url
+from kilonova.core.data_classes import dataclass
 from kilonova.sql import urls
 
 _DEFAULT_PORTS: Final = {"postgresql": 5432, "mysql": 3306, "mariadb": 3306}

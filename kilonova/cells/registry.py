@@ -6,13 +6,14 @@ They use only the databases, so they also work while no service is running.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
 from kilonova.cells.cell_databases import CELL0
 from kilonova.cells.cell_urls import NOT_CONFIGURED, ConfiguredUrls
 from kilonova.conf.url_templates import check_variables, expand_database_url, expand_transport_url
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
 from kilonova.db.queries import cell_mappings, hosts, servers, services

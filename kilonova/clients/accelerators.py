@@ -7,11 +7,11 @@ server. Binding is asynchronous. When it ends, the ARQ's `state` changes and Cyb
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
 from kilonova.clients.rest import Doc, RestClient, format_query, quote_segment
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 
 INITIAL, BOUND = "Initial", "Bound"

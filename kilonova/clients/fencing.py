@@ -17,7 +17,7 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Final, Protocol
 
@@ -25,6 +25,7 @@ from kilonova.conf import fencing_file
 from kilonova.conf.fencing_file import HOST_PLACEHOLDER
 from kilonova.conf.settings import option
 from kilonova.core.concurrency import threads
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Unavailable
 from kilonova.core.text_files import FileInvalid
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, quote_segment
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid, Unavailable
 
 INTERFACES: Final = ("public", "internal", "admin")

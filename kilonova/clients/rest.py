@@ -7,11 +7,12 @@ which program serves it. Calls are on hot paths, so this module does not use the
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Protocol, Self
 from urllib.parse import urlencode, urljoin
 
 from kilonova.core import context, json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError, NotFound, OverQuota, TryAgain, Unavailable
 from kilonova.core.escaping import to_header_value, to_url_segment
 

@@ -6,13 +6,13 @@ Microversion 2.69 is required: older ones omit the servers of an unreachable cel
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from typing import Any, Final, Protocol
 
 from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, RemoteNotFound, RestClient, quote_segment, to_exception
+from kilonova.core.data_classes import dataclass
 
 VERSION: Final = "2.69"
 _TRIES: Final = 3

@@ -13,7 +13,6 @@ import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Final, NoReturn
 
@@ -24,6 +23,7 @@ from kilonova.cmd.support import database_actions
 from kilonova.cmd.support.config_options import print_notice
 from kilonova.conf.errors import ConfigError
 from kilonova.core import stack_dump
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_printable
 

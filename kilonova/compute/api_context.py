@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from kilonova.bus.interface import Bus
@@ -21,6 +21,7 @@ from kilonova.clients.volumes import Volumes
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core.concurrency.independent_calls import CallAll, in_turn
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.workflows.journal import get_tables

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.clients.identity import parse_compute_zones
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each, search_cells
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries import services, zones
 from kilonova.db.queries.services import Service
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.clients.rest import EndpointNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 
 

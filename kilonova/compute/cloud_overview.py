@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import lru_cache, partial
 from itertools import groupby
@@ -18,6 +17,7 @@ from typing import Any, Final
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell, read_each
 from kilonova.core import clock, liveness
+from kilonova.core.data_classes import dataclass
 from kilonova.core.humanize import to_natural_key
 from kilonova.core.states import to_status
 from kilonova.db.queries import cloud_overview, zones

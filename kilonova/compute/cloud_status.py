@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from typing import Any, Final
@@ -18,6 +17,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.ha.transitions import NEEDS_OPERATOR
 from kilonova.core import clock, host_faults, liveness
+from kilonova.core.data_classes import dataclass
 from kilonova.core.releases import OLDEST_AGENT_RELEASE
 from kilonova.db.queries import cloud_overview, cloud_status, failed_checks, host_recoveries, services
 from kilonova.db.queries.host_recoveries import Recovery

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -30,6 +30,7 @@ from kilonova.compute.servers.actions import ROWS, Action, check
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import actions as records
 from kilonova.db.queries import servers

@@ -6,7 +6,7 @@ Builds one request spec for each flavor, image and project, and has the schedule
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from msgspec.structs import replace
@@ -16,6 +16,7 @@ from kilonova.compute import flavors, images, scheduling_dry_run
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter, ProjectInvalid
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.scheduling.eligibility import MAX_ROWS, EligibilityMatrix, FilterSwitch, Subject
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec

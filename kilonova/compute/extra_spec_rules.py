@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.clients.network import FloatingIpNotFound, Network
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound
 
 _COMPUTE_OWNER_PREFIX = "compute:"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell, read_each, search_cells
 from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import clock, ids
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound, Unsupported
 from kilonova.core.instance_names import format_instance_name
 from kilonova.db.queries import compute_nodes, host_workload

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from kilonova.compute import hosts, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import HostNotFound
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, Unsupported
 from kilonova.db.queries import host_workload
 from kilonova.db.queries.compute_nodes import ComputeNode

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from kilonova.bus.calls import PlanMoves, plan_moves
@@ -26,6 +26,7 @@ from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, host_faults, ids, states
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Forbidden, NotFound
 from kilonova.core.image_properties import is_true
 from kilonova.core.scheduling.move_plan import HostRule, Preference

@@ -6,13 +6,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.compute import quotas, unified_limits
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.settings import QUOTA_RESOURCES
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import quota_usage, server_groups
 from kilonova.db.queries import quotas as rows

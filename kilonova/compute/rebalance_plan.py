@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 import msgspec
 from msgspec.structs import replace
@@ -18,6 +17,7 @@ from kilonova.compute.ha import protection
 from kilonova.compute.servers import migration_setup
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.scheduling.move_plan import Goal, HostLoad, MovableServer, PlanRebalance
 from kilonova.core.scheduling.request_spec import RequestSpec

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -11,6 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
 from kilonova.core import ids
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.scheduling.decision import Decision
 from kilonova.db.queries import cloud_overview, decisions

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 import msgspec
@@ -18,6 +18,7 @@ from kilonova.compute.servers import flavor_image_validation, requested_destinat
 from kilonova.compute.servers.group_membership import resolve_group_hint
 from kilonova.core import ids
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision

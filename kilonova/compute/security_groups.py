@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.clients.network import Network
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import ids
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound
 
 Group = dict[str, Any]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -13,6 +12,7 @@ from kilonova.compute.cell_fanout import query_cell
 from kilonova.compute.notifications import resources
 from kilonova.core import ids, json
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound, OverQuota
 from kilonova.db.queries import build_requests, server_groups, servers
 from kilonova.db.queries import quotas as quota_rows

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
@@ -17,6 +16,7 @@ from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.notifications import resources
 from kilonova.core import clock, ids
 from kilonova.core.context import service_context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, Unavailable
 from kilonova.db.queries import compute_nodes, host_workload, services, zones
 from kilonova.db.queries import hosts as host_rows

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import get_default, option, read_settings
 from kilonova.core import liveness
 from kilonova.core.audit_period import AuditPeriod
+from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.requests import Alias, parse_aliases
 
 QUOTA_RESOURCES = (

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from datetime import datetime
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each, search_cells
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import server_usage
 from kilonova.db.queries.server_usage import LaunchedServer, Marker

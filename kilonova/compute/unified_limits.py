@@ -8,11 +8,11 @@ classes that only Placement counts: as in Nova, concurrent requests can exceed t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.settings import ComputeSettings
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, OverQuota
 from kilonova.db.queries import quota_usage
 from kilonova.sql.connection import Connection

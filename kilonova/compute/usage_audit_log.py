@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import usage_audits
 from kilonova.db.queries.usage_audits import DONE, RUNNING, UsageAudit

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -25,6 +24,7 @@ from kilonova.compute.notifications.resources import send_compute_services
 from kilonova.conductor import guest_power_events
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Unavailable
 from kilonova.core.host_faults import UNREACHABLE, describe
 from kilonova.core.server import Server
@@ -78,7 +78,7 @@ class AgentReports:
         api: Database,
         cell_uuid: str,
         bus: Bus,
-        new_hosts: NewHostPolicy = NewHostPolicy(),
+        new_hosts: NewHostPolicy = NewHostPolicy(),  # noqa: B008 (frozen)
         agent_seen: HeartbeatCallback | None = None,
         directory: hosts.AgentDirectory | None = None,
         *,

@@ -14,7 +14,7 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -53,6 +53,7 @@ from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
 from kilonova.core.metrics import OFF, Meters
 from kilonova.sql.transient_errors import log_failure

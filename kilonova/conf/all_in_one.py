@@ -6,11 +6,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 
 if TYPE_CHECKING:
     from kilonova.conf.cloud_file import CloudFile

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import cycle
 from pathlib import Path
@@ -17,6 +16,7 @@ from msgspec import Meta
 
 from kilonova.conf.all_in_one import DEFAULT_REGION
 from kilonova.core import text_files, yaml_structs
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.text_files import FileInvalid
 from kilonova.core.yaml_structs import Located

@@ -11,7 +11,7 @@ import os
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
 from oslo_config import cfg, iniparser
@@ -20,6 +20,7 @@ from kilonova.conf.applications import DECLARED
 from kilonova.conf.errors import ConfigError
 from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS
 from kilonova.core import text_files
+from kilonova.core.data_classes import dataclass
 from kilonova.core.url_masking import mask_database_url
 
 _SYNTAX_ERRORS: Final = {

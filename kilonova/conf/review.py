@@ -8,7 +8,6 @@ import os
 import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from oslo_config import cfg
@@ -23,6 +22,7 @@ from kilonova.conf.nova_options import DEPRECATED_NAMES, FACTS, add_deprecated_n
 from kilonova.conf.option_classes import HARMLESS, LIBRARIES, LOGIN_GROUPS, find_entry
 from kilonova.conf.unsupported_options import HYPERVISOR, LIBVIRT, STOPPING, WARNING, Unsupported
 from kilonova.conf.value_syntax import find_syntax
+from kilonova.core.data_classes import dataclass
 
 LOG = logging.getLogger(__name__)
 

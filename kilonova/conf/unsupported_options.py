@@ -7,11 +7,11 @@ get. Otherwise it causes a warning.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.conf.nova_options import FACTS
 from kilonova.conf.option_classes import LOGIN_GROUPS
+from kilonova.core.data_classes import dataclass
 
 PROCESSES: Final = ("api", "conductor", "scheduler", "agent", "metadata", "consoleproxy", "placement", "embedded")
 """The services, by the names of their commands."""

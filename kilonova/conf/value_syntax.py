@@ -8,12 +8,12 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.conf.unsupported_options import LIBVIRT, PROCESSES
+from kilonova.core.data_classes import dataclass
 from kilonova.core.host_metrics import METRIC_NAMES
 from kilonova.core.ids import is_uuid_like
 from kilonova.core.instance_names import FIELDS, format_instance_name

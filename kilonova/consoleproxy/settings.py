@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.consoleproxy.vnc_security import VncSecurity
+from kilonova.core.data_classes import dataclass
 from kilonova.http.server.settings import refuse_passphrase
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
+
+from kilonova.core.data_classes import dataclass
 
 _FOLDER: Final = Path(__file__).with_name("browser")
 _PAGES: Final = {

@@ -9,8 +9,9 @@ import ssl
 import struct
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Final
+
+from kilonova.core.data_classes import dataclass
 
 _VERSION: Final = b"RFB 003.008\n"
 _TYPES: Final = {"none": 1, "vencrypt": 19}

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import calendar
 import re
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final, Self
+
+from kilonova.core.data_classes import dataclass
 
 _MICROSECOND: Final = timedelta(microseconds=1)
 _OFFSETS: Final = {"hour": (0, 59), "day": (0, 23), "month": (1, 31), "year": (1, 12)}

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
+
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

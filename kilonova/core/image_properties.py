@@ -7,9 +7,9 @@ functions that read a property never raise, because stored servers may have inva
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.numa import cpus
 

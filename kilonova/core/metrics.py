@@ -9,10 +9,10 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 
 DIRECTORY: Final = "PROMETHEUS_MULTIPROC_DIR"

@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token, runtime
+from kilonova.core.data_classes import dataclass
 
 LOG = logging.getLogger(__name__)
 

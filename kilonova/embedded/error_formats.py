@@ -6,10 +6,10 @@ The formats are generic: this module does not refer to any specific error class.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.http.error_format import COMPUTE_FAULTS, REASONS, ErrorResponse
 

@@ -10,10 +10,11 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, Protocol
 
 from kilonova.core.concurrency import run_token, runtime
+from kilonova.core.data_classes import dataclass
 
 LOG = logging.getLogger(__name__)
 

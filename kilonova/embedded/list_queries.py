@@ -8,13 +8,14 @@ those rows are read and sorted instead; a bounded count decides between the two 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import lru_cache, reduce
 from operator import add
 from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import MarkerNotFound, Row, run
 from kilonova.sql import paging
 from kilonova.sql.connection import Connection

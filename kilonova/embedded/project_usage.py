@@ -7,12 +7,12 @@ agree with the rows.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.sql.connection import Connection
 
 ONE: Final = ""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Generic
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.core.escaping import to_header_value
 from kilonova.http import faults

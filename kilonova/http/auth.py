@@ -17,13 +17,13 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Protocol
 
 from kilonova.clients.rest import Transport
 from kilonova.core import clock
 from kilonova.core.context import Context, preserved
+from kilonova.core.data_classes import dataclass
 from kilonova.http.database_unavailable import RETRY_AFTER
 
 LOG = logging.getLogger(__name__)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.escaping import to_url_path
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.masking import mask_url

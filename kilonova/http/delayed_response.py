@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 
 DELAY_KEY: Final = "kilonova.late"
 """WSGI environ key under which the application stores a `ResponseDelay`."""

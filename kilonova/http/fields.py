@@ -8,10 +8,11 @@ belong to other microversions.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from ipaddress import ip_address
 from typing import Any, Protocol
 
+from kilonova.core.data_classes import dataclass
 from kilonova.http.versions import ALWAYS, Since, Version, VersionRange, at, between, span
 
 Schema = dict[str, Any]

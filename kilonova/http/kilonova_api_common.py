@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.http.error_format import COMPUTE_FAULTS, ErrorResponse
 from kilonova.http.middleware import WsgiApp

@@ -13,10 +13,11 @@ import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, TypeVar
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.http.operation import LOG_FIELDS, AnyRequest
 
 T = TypeVar("T")

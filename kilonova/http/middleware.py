@@ -11,7 +11,7 @@ import io
 import logging
 import sys
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Protocol
 
 from oslo_context import context as oslo
@@ -19,6 +19,7 @@ from oslo_context import context as oslo
 from kilonova.conf.settings import option, read_settings
 from kilonova.core import clock, ids, log, tracing
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.escaping import to_url_path
 from kilonova.core.metrics import NO_OPERATION, OFF, Meters
 from kilonova.http import database_unavailable, spans

@@ -7,10 +7,11 @@ declarations. An `Op` holds only literals, functions and `Since` values; logic b
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_url_path
 from kilonova.http.error_format import ErrorFormat

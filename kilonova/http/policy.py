@@ -14,7 +14,6 @@ import logging
 import threading
 import warnings
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +22,7 @@ from oslo_policy import _checks, policy
 from kilonova.conf.errors import ConfigError
 from kilonova.core import clock, json
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden
 from kilonova.http import policy_files
 

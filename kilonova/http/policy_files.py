@@ -6,7 +6,6 @@ import logging
 import os
 import re
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import Any, Final
@@ -16,6 +15,7 @@ from oslo_policy import _parser
 
 from kilonova.conf.errors import ConfigError
 from kilonova.core import text_files, yaml_documents
+from kilonova.core.data_classes import dataclass
 from kilonova.core.text_files import FileInvalid
 
 LOG = logging.getLogger(__name__)

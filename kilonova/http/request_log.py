@@ -7,13 +7,13 @@ import shlex
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
 from kilonova.clients.rest import Response, parse_error
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.http.call_capture import Exchange, with_observers
 from kilonova.http.delayed_response import DELAY_KEY
 from kilonova.http.masking import MASK, mask_json

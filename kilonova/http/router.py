@@ -7,8 +7,9 @@ path with a trailing slash is a different path.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from kilonova.core.data_classes import dataclass
 from kilonova.http.operation import AnyOp
 
 

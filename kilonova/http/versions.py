@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, KeysView, Mapping
-from dataclasses import dataclass
 from functools import cache
 from typing import Any, Generic, TypeVar
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 
 Version = tuple[int, int]

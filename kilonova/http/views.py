@@ -9,10 +9,10 @@ into a list of getters.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from operator import attrgetter, itemgetter
 from typing import Any, Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.http.fields import Field, Obj, Schema, Type
 from kilonova.http.response_types import TEXT
 from kilonova.http.versions import Version, VersionRange, between, span

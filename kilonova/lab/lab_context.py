@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from kilonova.core.data_classes import dataclass
 from kilonova.http.operation import Request
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording

@@ -5,11 +5,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Protocol
 
 from kilonova.conf.all_in_one import AllInOneSettings
+from kilonova.core.data_classes import dataclass
 from kilonova.lab.snapshot_files import CloudSnapshot
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -18,6 +18,7 @@ from kilonova.clients.auth import has_credentials, load_service_tokens
 from kilonova.clients.rest import RemoteUnavailable, RestClient, TokenSource, to_exception
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock, json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.http.transport import SocketTransport
 

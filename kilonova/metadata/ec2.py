@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from kilonova.compute.servers import instance_metadata
+from kilonova.core.data_classes import dataclass
 from kilonova.core.server import EC2_ID_PREFIX
 from kilonova.metadata.server_data import LATEST, ServerMetadata, format_listing
 

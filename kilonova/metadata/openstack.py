@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa import cpus
 from kilonova.core.numa.serialization import load_guest
 from kilonova.metadata.dynamic_vendor_data import STATIC

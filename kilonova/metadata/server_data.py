@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
 from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
@@ -15,6 +15,7 @@ from kilonova.compute.servers import agent_rpc, instance_metadata
 from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core.concurrency import runtime
 from kilonova.core.context import service_context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.server import Server
 from kilonova.metadata.settings import MetadataSettings
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.core import text_files
+from kilonova.core.data_classes import dataclass
 from kilonova.metadata import dynamic_vendor_data
 from kilonova.metadata.dynamic_vendor_data import VendorServices
 

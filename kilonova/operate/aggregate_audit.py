@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.image_properties import PRESENT_NAMES
 from kilonova.scheduler import registry
 from kilonova.scheduler.settings import SchedulerSettings

@@ -10,7 +10,7 @@ Consumer types that the compute service does not use are ignored.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import timedelta
 from typing import Final
 from urllib.parse import parse_qsl
@@ -19,6 +19,7 @@ from kilonova.clients.placement import AllocationRefused, ConsumerConflict, Http
 from kilonova.clients.rest import Doc
 from kilonova.clients.servers import Server, Servers
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.operate.placement.allocations_by_host import ConsumerAllocations
 from kilonova.operate.placement.integrity_check import Finding

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Final
 
@@ -15,6 +14,7 @@ from kilonova.clients import pagination
 from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.rest import RestClient
 from kilonova.compute.unified_limits import KEYSTONE_NAMES
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.db.queries import flavors, quotas

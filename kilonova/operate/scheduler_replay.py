@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Final
 
@@ -16,6 +16,7 @@ from msgspec.structs import replace as changed
 
 from kilonova.compute.scheduling_recording import RecordedRequest, Recording
 from kilonova.core import ids, liveness
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries.host_states import HostRow

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from html import escape
 from typing import Any
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.http import versions
 from kilonova.http.error_format import REASONS, ErrorResponse

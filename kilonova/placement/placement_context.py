@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from kilonova.conf.settings import get_default
+from kilonova.core.data_classes import dataclass
 from kilonova.core.metrics import OFF, Meters
 from kilonova.placement.store.claims import IncompleteConsumer
 from kilonova.placement.store.snapshot_cache import SnapshotCache

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.clients.placement import Candidates as Answer
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import VERSION

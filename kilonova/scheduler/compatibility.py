@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from abc import ABCMeta
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 
 from kilonova.clients.placement import ProviderUsage
+from kilonova.core.data_classes import dataclass
 from kilonova.scheduler.aggregate_values import aggregate_override
 from kilonova.scheduler.group_members import PlacedMembers
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, UnreportedClaims, build_states

@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, fields
+from dataclasses import field, fields
 from datetime import datetime
 from typing import Any, Protocol
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.decision import Outcome
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused

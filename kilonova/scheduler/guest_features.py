@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from kilonova.core import aliases, memory_encryption
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.scheduling.request_spec import RequestSpec
 

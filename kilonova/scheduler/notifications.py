@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final, Literal
 
 from kilonova.bus.calls import SelectDestinations
 from kilonova.bus.notifications import Notifications
 from kilonova.bus.request_spec_payloads import build_unversioned_payload, build_versioned_payload
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 
 _EVENT: Final = "scheduler.select_destinations"
 

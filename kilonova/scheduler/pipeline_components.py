@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 
+from kilonova.core.data_classes import dataclass
 from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.host_state import HostSnapshot

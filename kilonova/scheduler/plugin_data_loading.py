@@ -9,13 +9,13 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kilonova.cells.cell_databases import Databases
 from kilonova.clients.identity import parse_compute_zones
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import RequestSpec

@@ -7,9 +7,9 @@ arguments alone: it uses no database, clock or service.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Literal, Protocol
 
+from kilonova.core.data_classes import dataclass
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings

@@ -11,13 +11,14 @@ up stay in the list until they make up a tenth of it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 
 from msgspec.structs import replace as change
 
 from kilonova.clients import placement
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.scheduler.candidates import Candidates
 from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, build_states, liveness

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from operator import itemgetter
 from typing import Any
 
 from kilonova.core import aliases, image_properties
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.group_members import PlacedMembers
 from kilonova.scheduler.host_state import HostSnapshot

@@ -9,11 +9,12 @@ import logging
 import re
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from urllib.parse import urlencode
 
 import os_resource_classes
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.port_resources import get_request_groups
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.scheduler.guest_features import needs

@@ -8,10 +8,10 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.settings import get_default, option, read_settings
+from kilonova.core.data_classes import dataclass
 
 LOG = logging.getLogger(__name__)
 

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from collections import namedtuple
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import cache, lru_cache
 from typing import Any, Final
 
 import sqlalchemy as sa
+
+from kilonova.core.data_classes import dataclass
 
 Processor = Callable[[Any], Any]
 Parameters = Mapping[str, Any]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from kilonova.clients.rest import RemoteUnavailable, RestClient, Transport, TransportError
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.http.read_only import READ_ONLY_HEADER
 from kilonova.metadata.lookup import sign
 from kilonova.takeover.differences import REQUEST_ADDRESS

@@ -8,11 +8,12 @@ from __future__ import annotations
 import queue
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Final
 
 from kilonova.core.concurrency.pool import Pool
+from kilonova.core.data_classes import dataclass
 from kilonova.sql.engine import Database
 from kilonova.takeover import differences, records
 from kilonova.takeover.api_reader import ApiReader, Responses

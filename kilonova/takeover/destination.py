@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.sql import external_database
 from kilonova.sql.urls import mask_password
 from kilonova.takeover.problems import TakeoverRefused

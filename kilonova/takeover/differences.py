@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from kilonova.core import json, states
+from kilonova.core.data_classes import dataclass
 
 ABSENT: Final = "(absent)"
 REQUEST_ADDRESS: Final = "0.0.0.0"

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
@@ -16,6 +15,7 @@ import sqlalchemy as sa
 
 from kilonova.cells.cell_databases import Cells
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import takeover

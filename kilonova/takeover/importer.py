@@ -7,13 +7,14 @@ next one converts only the servers that are missing or have changed.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 import msgspec
 import sqlalchemy as sa
 
 from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import Cells
+from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.requests import Alias
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import cell_mappings

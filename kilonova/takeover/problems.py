@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 
 REPAIR: Final = "Correct the row, or delete it."

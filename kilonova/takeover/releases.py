@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.takeover.problems import TakeoverRefused
 
 API_REVISION: Final = "cdeec0c85668"

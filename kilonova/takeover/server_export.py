@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 
 from kilonova.core import json, states
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.serialization import load_guest
 from kilonova.core.pci import ports, requests
 from kilonova.core.scheduling.request_spec import FlavorSpec

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 
 from kilonova.core import ids, json, states
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.pci.requests import PciRequest, to_json
 from kilonova.core.server import EC2_ID_PREFIX, STRICT_HARDWARE

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
 import kilonova
+from kilonova.core.data_classes import dataclass
 from kilonova.takeover.problems import Report
 from kilonova.takeover.rows import Row, group_by
 from kilonova.takeover.snapshot import Snapshot

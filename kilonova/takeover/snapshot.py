@@ -5,11 +5,11 @@ from __future__ import annotations
 import warnings
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any, Final
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.sql import external_database
 from kilonova.sql.urls import mask_password
 from kilonova.takeover import known_tables, releases

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from kilonova.cells.cell_databases import CELL0
 from kilonova.conf.url_templates import expand_database_url
+from kilonova.core.data_classes import dataclass
 from kilonova.takeover import snapshot
 from kilonova.takeover.problems import TakeoverRefused
 from kilonova.takeover.rows import Row

@@ -8,7 +8,6 @@ know guests and hosts; they must not depend on workflows, databases, the API, or
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Literal, Protocol, TypeVar, runtime_checkable
 
@@ -17,6 +16,7 @@ from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
 from kilonova.core import aliases
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, TryAgain, Unsupported
 from kilonova.core.image_data import ImageData as ImageData
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage

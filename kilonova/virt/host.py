@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import aliases
+from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.devices import PciDevice
 from kilonova.core.pci.mdev import MdevCapacity, MediatedDevice
 

@@ -5,8 +5,9 @@ The agent's `Sources` offer them too.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
+
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

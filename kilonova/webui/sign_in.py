@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +23,7 @@ from kilonova.clients.rest import (
     to_exception,
 )
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import TryAgain, Unauthenticated
 from kilonova.webui import one_time_keys
 

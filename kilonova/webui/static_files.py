@@ -7,11 +7,12 @@ import gzip
 import hashlib
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
+
+from kilonova.core.data_classes import dataclass
 
 DOCUMENTS: Final = {"/": "index.html", "/docs": "index.html"}
 """Maps the URL paths of the web UI's pages to their HTML files."""

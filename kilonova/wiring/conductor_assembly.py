@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -26,6 +25,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import read_settings
 from kilonova.core.concurrency.periodic import PeriodicTasks
 from kilonova.core.concurrency.pool import Executor
+from kilonova.core.data_classes import dataclass
 from kilonova.core.metrics import OFF, Meters
 from kilonova.db.queries import takeover
 from kilonova.db.queries.hosts import AgentDirectory

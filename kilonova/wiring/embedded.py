@@ -7,7 +7,7 @@ from the Keystone in `[keystone_authtoken]`.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from kilonova.clients.images import HttpImages
 from kilonova.clients.rest import RestClient, Transport
 from kilonova.conf.all_in_one import DEFAULT_REGION, Secrets
 from kilonova.conf.groups.embedded import SERVICES
+from kilonova.core.data_classes import dataclass
 from kilonova.core.metrics import OFF, Meters
 from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.identity import app as identity

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +17,7 @@ from kilonova.clients.rest import RestClient
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.http.app import mount
 from kilonova.http.error_format import REASONS

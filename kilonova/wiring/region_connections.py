@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +28,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.conf.url_templates import expand_transport_url
 from kilonova.core import clock
 from kilonova.core.concurrency.independent_calls import in_parallel
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, Unavailable
 from kilonova.core.readiness import Check
 from kilonova.db.queries import api_transport_url, cell_mappings, hosts

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from kilonova.bus.interface import Bus
 from kilonova.bus.notifications import Notifications
 from kilonova.cells.cell_databases import Cells
+from kilonova.core.data_classes import dataclass
 from kilonova.core.metrics import OFF, Meters
 from kilonova.db.queries import build_requests
 from kilonova.scheduler import settings as scheduler_settings

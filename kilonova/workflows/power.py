@@ -8,7 +8,6 @@ Once the API has accepted a later action on the server, this workflow no longer 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from kilonova.bus.calls import GUEST_UNHARMED, SHARE_FAILED
@@ -16,6 +15,7 @@ from kilonova.bus.guest_commands import CommandId, Power, Reboot, guest_power, g
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.storage import shares
 from kilonova.core import states
+from kilonova.core.data_classes import dataclass
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (

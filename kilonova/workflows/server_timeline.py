@@ -6,7 +6,7 @@ older actions show no steps.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from typing import Final
 
@@ -15,6 +15,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import instance_actions
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.decision import Decision
 from kilonova.db.queries import decisions
 from kilonova.db.queries.workflows import journal_history, journal_statements

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
 import msgspec
 
 from kilonova.conf.cloud_file import CloudFile, NetworkResource
+from kilonova.core.data_classes import dataclass
 from kilonova.core.yaml_structs import Located
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network.tag_filters import MAX_TAGS

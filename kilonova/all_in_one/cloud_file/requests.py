@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.cloud_file import CloudFile, CloudFileInvalid
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, KilonovaError, Unavailable
 from kilonova.core.yaml_structs import Located
 from kilonova.http.transport import WsgiTransport

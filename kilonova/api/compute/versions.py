@@ -6,10 +6,10 @@ are derived from it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.api.compute.request_types import ComputeRequest
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 from kilonova.http import versions
 from kilonova.http.fields import wrap

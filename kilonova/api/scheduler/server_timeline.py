@@ -7,13 +7,14 @@ messages of internal errors are included only if the argument `internals` is set
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any, Final
 
 from kilonova.api.scheduler.decision_summary import summarize, summarize_for_owner
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.workflows.engine.state_machine import CANCELLED
 from kilonova.workflows.engine.step import COMMAND, ENDED

@@ -14,13 +14,13 @@ import re
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from kilonova import __version__
 from kilonova.cmd.support import qemu_guests, state_dir
 from kilonova.core import clock, errors, ids
+from kilonova.core.data_classes import dataclass
 
 MANIFEST: Final = "backup.json"
 FORMAT: Final = 1

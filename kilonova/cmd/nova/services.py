@@ -7,7 +7,7 @@ import logging
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,6 +15,7 @@ from kilonova.cmd.nova import global_options
 from kilonova.cmd.support import service_process
 from kilonova.cmd.support.config_options import print_notice
 from kilonova.conf.errors import ConfigError
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_printable
 

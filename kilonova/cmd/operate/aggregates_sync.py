@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.clients.aggregates import HttpAggregates
@@ -19,6 +18,7 @@ from kilonova.clients.placement import Placement, ProviderConflict, ProviderNotF
 from kilonova.clients.rest import Doc
 from kilonova.cmd.support import config_options
 from kilonova.cmd.support.operator_clients import open_cloud
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 
 DONE, SEVERAL_NODES, READ_FAILED, NOT_CHANGED, NO_NODE, NO_PROVIDER = 0, 1, 2, 3, 5, 6

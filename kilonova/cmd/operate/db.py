@@ -10,12 +10,12 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.operate import db_archive
 from kilonova.cmd.support import config_options, table_output
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:

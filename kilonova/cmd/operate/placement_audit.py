@@ -12,12 +12,13 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import config_options, table_output
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:

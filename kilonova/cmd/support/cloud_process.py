@@ -11,12 +11,13 @@ import signal
 import ssl
 import urllib.request
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
 from kilonova.cmd.support import state_dir
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True)

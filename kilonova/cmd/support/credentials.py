@@ -9,12 +9,13 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import state_dir
 from kilonova.core import errors, text_files
+from kilonova.core.data_classes import dataclass
 
 if TYPE_CHECKING:
     from kilonova.http.transport import SocketTransport

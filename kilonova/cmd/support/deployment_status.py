@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.cmd.support import table_output
+from kilonova.core.data_classes import dataclass
 from kilonova.core.escaping import to_printable
 from kilonova.core.humanize import format_count, format_list
 from kilonova.core.releases import is_older

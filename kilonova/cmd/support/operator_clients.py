@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import logging
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.clients.auth import ServiceTokens, build_endpoint_lookup, is_credentials_rejected
@@ -16,6 +15,7 @@ from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
 from kilonova.clients.servers import HttpServers
 from kilonova.cmd.support import api_clients, credentials
+from kilonova.core.data_classes import dataclass
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
 _INTERFACES: Final = ("internal", "public")

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
+
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True)

@@ -24,13 +24,13 @@ import shlex
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, BinaryIO, NoReturn
 
 from kilonova import __version__
 from kilonova.conf.all_in_one import NAMESPACE_DIR, Secrets
 from kilonova.core import clock, errors, ids
+from kilonova.core.data_classes import dataclass
 
 FORMAT = 1
 """Increase this when older programs cannot use the directory any more."""

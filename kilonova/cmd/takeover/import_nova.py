@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,6 +11,7 @@ from kilonova.cmd.support import nova_options, takeover_output
 from kilonova.cmd.support.progress import ProgressPrinter
 from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.cmd.takeover import deployments
+from kilonova.core.data_classes import dataclass
 
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, NamedTuple
 
 from kilonova.bus.calls import PlanMoves, plan_moves
@@ -11,6 +11,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import modes, protection
 from kilonova.compute.servers import migration_setup
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.move_plan import HostRule, Preference

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -13,6 +12,7 @@ from kilonova.compute import aggregates, hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.notifications import resources
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries import ha_modes
 from kilonova.db.queries.ha_modes import AGGREGATE, CLOUD, HOST, ModeRow
 from kilonova.sql.engine import Database

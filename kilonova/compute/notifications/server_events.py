@@ -6,7 +6,6 @@ Each server action in `actions.ACTIONS` names the notification that is sent when
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Literal
 
@@ -15,6 +14,7 @@ from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.compute.notifications import server_payloads as payloads
 from kilonova.compute.notifications.server_snapshot import NotificationContext
 from kilonova.compute.notifications.unversioned_payloads import build_unversioned_payload
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 from kilonova.bus.notification_payloads import Fault
 from kilonova.bus.notifications import Notifications
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.server import BlockDevice, Server, ServerExtra, ServerShare
 from kilonova.db.queries import block_devices, servers, shares
 from kilonova.sql.connection import Connection

@@ -7,7 +7,6 @@ actions and their events, the workflows that an action cancels, and the state re
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.bus import agent_features
@@ -25,6 +24,7 @@ from kilonova.compute.servers.guest_features import (
 )
 from kilonova.core import states as s
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.server import Server
 from kilonova.db.queries import servers

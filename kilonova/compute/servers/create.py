@@ -9,7 +9,7 @@ import base64
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 import msgspec
@@ -29,6 +29,7 @@ from kilonova.compute.servers.storage import block_device_volumes, boot_devices,
 from kilonova.compute.servers.storage.boot_devices import BootDevices
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
 from kilonova.core.pci import ports
 from kilonova.core.pci.requests import to_json

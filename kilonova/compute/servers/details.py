@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -13,6 +12,7 @@ from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.network.port_ownership import is_attached
 from kilonova.core import clock, liveness
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Fault, Server, ServerExtra

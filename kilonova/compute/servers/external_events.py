@@ -6,13 +6,13 @@ Some events trigger an action instead (`external_event_actions`).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from kilonova.bus.calls import Event, Events, deliver_events
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import is_down
 from kilonova.compute.servers import external_event_actions
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.states import SHELVED_OFFLOADED
 from kilonova.db.queries import build_requests, servers
 

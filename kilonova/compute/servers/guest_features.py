@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.compute import hosts
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.image_properties import is_true
 from kilonova.core.pci.requests import from_json

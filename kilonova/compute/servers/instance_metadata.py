@@ -6,7 +6,6 @@ The metadata service has already identified the guest. Data that needs a Neutron
 from __future__ import annotations
 
 import base64
-from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
@@ -18,6 +17,7 @@ from kilonova.compute.servers.network import port_ownership
 from kilonova.compute.servers.storage import shares
 from kilonova.core import ids
 from kilonova.core.context import service_context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.server import BlockDevice, Server, ServerExtra, ServerShare
 from kilonova.db.queries import servers

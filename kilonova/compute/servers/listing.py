@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
@@ -19,6 +18,7 @@ from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.tags import MAX_TAGS
 from kilonova.core import clock, states
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.regex import compile_matcher
 from kilonova.core.server import Server

@@ -7,11 +7,11 @@ request.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import ids
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.core.server import BlockDevice, Server, ServerExtra
 from kilonova.db.queries import build_requests, servers

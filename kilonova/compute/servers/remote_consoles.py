@@ -7,7 +7,6 @@ never leads to the console of another server that later got the same port.
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 from datetime import UTC
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
@@ -20,6 +19,7 @@ from kilonova.compute.servers import actions, agent_rpc
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context, service_context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.db.queries import console_tokens, servers
 from kilonova.db.queries.console_tokens import ConsoleToken

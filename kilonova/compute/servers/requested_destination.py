@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import is_known_zone, list_available_zones
 from kilonova.compute.cell_fanout import search_cells
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.scheduling.request_spec import Destination
 from kilonova.db.queries import compute_nodes

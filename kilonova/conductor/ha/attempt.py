@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from kilonova.clients.fencing import FenceDevice, Fencing, FencingFailed
@@ -19,6 +19,7 @@ from kilonova.conductor.ha.metrics import FENCE_ATTEMPTS
 from kilonova.conductor.ha.silence import Silence
 from kilonova.core import clock
 from kilonova.core.context import service_context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import Meters
 from kilonova.db.queries import host_recoveries, takeover

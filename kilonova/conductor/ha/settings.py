@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.settings import get_default, option, read_settings
 from kilonova.core import liveness
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime, timedelta
 from typing import Final
 
 from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries.host_recoveries import Heartbeat
 
 _MAX_JUMP_S: Final = 5.0

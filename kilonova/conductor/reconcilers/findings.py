@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
+from kilonova.core.data_classes import dataclass
 
 NO_REPAIR: Final = "no automatic repair"
 NO_EVIDENCE: Final = "missing evidence"

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, NamedTuple
 
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 
 MAX_DELAY_S: Final = 3600.0
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Any, Generic, TypeVar
 
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token, threads
+from kilonova.core.data_classes import dataclass
 
 T = TypeVar("T")
 

@@ -6,12 +6,12 @@ import logging
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import runtime
+from kilonova.core.data_classes import dataclass
 
 LOG = logging.getLogger(__name__)
 

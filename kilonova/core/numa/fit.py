@@ -7,12 +7,12 @@ the agent's claim both use these functions, so their results differ only if the 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from itertools import combinations
 from typing import Any
 
 from msgspec.structs import replace
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.cpus import list_cpus, to_mask
 from kilonova.core.numa.pinning import CpuShortage, pin
 from kilonova.core.numa.topology import (

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final, cast
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.image_properties import is_true
 from kilonova.core.numa.cells import CellLayout, CellsInvalid, build_guest_cells

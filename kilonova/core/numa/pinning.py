@@ -10,8 +10,7 @@ need them.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.cpus import list_cpus, to_mask
 from kilonova.core.numa.topology import HostCell, ThreadPolicy
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 import msgspec
+
+from kilonova.core.data_classes import dataclass
 
 
 class MediatedDevice(msgspec.Struct, frozen=True):

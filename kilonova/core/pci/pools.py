@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.devices import AssignableDevice, DeviceType
 from kilonova.core.pci.requests import NumaPolicy, PciRequest
 

@@ -6,9 +6,9 @@ Both the scheduler's filters and the agent's claim use it, so that they reach th
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from kilonova.core import aliases
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa import fit as numa
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.guest_topology import build_guest_topology

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.db.api_schema import aggregate_hosts, aggregate_metadata, aggregates, host_mappings
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database

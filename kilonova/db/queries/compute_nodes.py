@@ -6,13 +6,13 @@ Nodes whose nova-compute service was deleted are left out of all results.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
 import sqlalchemy as sa
 
 from kilonova.core import json, liveness
+from kilonova.core.data_classes import dataclass
 from kilonova.db.cell_schema import agents, compute_nodes, services
 from kilonova.db.queries.agent_liveness import SERVICE_UP_AT
 from kilonova.db.queries.hosts import COMPUTE

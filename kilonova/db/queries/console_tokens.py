@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from typing import Final
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.connection import Connection
 

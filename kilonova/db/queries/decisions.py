@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
 import msgspec
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.decision import Decision, pack, unpack, unpack_servers
 from kilonova.db.api_schema import scheduler_decision_servers, scheduler_decisions
 from kilonova.sql.connection import Connection

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
 import sqlalchemy as sa
 
 from kilonova.core import clock, regex
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.api_schema import flavor_extra_specs, flavor_projects, flavors
 from kilonova.sql.connection import Connection

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
 from kilonova.core import clock, ids, json, liveness, releases
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 from kilonova.db.api_schema import host_mappings
 from kilonova.db.cell_schema import agents, compute_nodes, services

@@ -6,7 +6,6 @@ A nova-compute service is alive if its agent is. Other services send their own h
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
@@ -14,6 +13,7 @@ import sqlalchemy as sa
 
 from kilonova import __version__
 from kilonova.core import clock, host_faults, ids, liveness
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 from kilonova.db.cell_schema import agents, services
 from kilonova.db.queries.agent_liveness import SERVICE_UP_AT

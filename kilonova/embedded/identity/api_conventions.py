@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from functools import cache, partial
 from typing import Any
@@ -11,6 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock, ids
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import MarkerNotFound, Row, Rows
@@ -171,7 +172,7 @@ class Access:
 def build_crud_ops(
     resource: Resource,
     query: Query,
-    access: Access = Access(),
+    access: Access = Access(),  # noqa: B008 (frozen)
     given: handlers.ExtraValues = handlers.get_no_values,
 ) -> dict[str, Op]:
     """Return the operations `list`, `show`, `create`, `update` and `delete` of an identity resource.

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cache, partial
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants

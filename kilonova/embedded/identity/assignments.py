@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid, NotFound
 from kilonova.embedded.database_access import Row, paginate
 from kilonova.embedded.identity import grants, tokens

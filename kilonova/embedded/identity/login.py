@@ -6,11 +6,12 @@ reveal which accounts exist.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid, Unauthenticated
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import delegation, grants, tokens

@@ -5,12 +5,13 @@ from __future__ import annotations
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Any
 
 from kilonova.conf.settings import option
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.passwords import Verifier

@@ -7,10 +7,10 @@ metadata dialogs need at least one for each resource type.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 from kilonova.embedded.database_access import paginate
 from kilonova.embedded.images.filters import BadQuery, parse_uint

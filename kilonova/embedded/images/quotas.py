@@ -8,11 +8,11 @@ bytes reserved for it so far.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.images.records import Op, Request
 from kilonova.embedded.images.tables import IMAGES, PROJECTS

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Forbidden, Invalid, KilonovaError, NotFound
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.images.file_store import ImageFiles

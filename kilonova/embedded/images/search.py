@@ -9,13 +9,13 @@ tags and custom properties read the JSON columns of the images that pass the oth
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from enum import Enum
 from functools import lru_cache
 from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
 from kilonova.sql import paging

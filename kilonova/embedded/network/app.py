@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 from kilonova.embedded import error_formats
 from kilonova.embedded.database_access import MarkerNotFound, Row, open_tables

@@ -7,12 +7,12 @@ import json
 import re
 import unicodedata
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from oslo_utils import strutils
 
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.http import fields, string_formats
 from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Raw, Schema, Str, Type, normalize_ip, nullable

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import ipaddress
 from bisect import bisect_left
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import addresses, errors
 from kilonova.embedded.resource.definition import Caller

@@ -7,13 +7,14 @@ the declaration.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import cached_property
 from typing import Any, Final, Literal, TypeVar
 
 import sqlalchemy as sa
 
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import NotFound
 from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.list_queries import CALLER_PROJECT, EVERYTHING, Conditions, condition

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import partial
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Rows, transact
 from kilonova.embedded.project_usage import ProjectUsage
 from kilonova.sql.connection import Connection

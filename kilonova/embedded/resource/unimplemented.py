@@ -7,9 +7,9 @@ return an empty list; all other requests are rejected.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.definition import Handler

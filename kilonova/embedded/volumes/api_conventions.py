@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event, Notifier

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Resource, get_caller

@@ -12,11 +12,11 @@ import re
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any
 
 from kilonova.core.concurrency.host_waits import WaitLimit
+from kilonova.core.data_classes import dataclass
 from kilonova.http import monitoring_paths
 from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
 from kilonova.http.error_format import format_plain_error

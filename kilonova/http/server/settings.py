@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import resource
 import ssl
-from dataclasses import dataclass
 from typing import Any, NoReturn
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import get_default, option, read_settings
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import ChainMap, defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import zip_longest
 from typing import Any, Final
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.lab.calls.volatile_values import (
     ADDED_FIELDS,
     CORRECTED_VALUES,

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import SequenceMatcher
 from typing import Any, Final
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.http.masking import MASK
 from kilonova.lab.calls.body_comparison import Matcher
 from kilonova.lab.calls.recording import Call, Recording

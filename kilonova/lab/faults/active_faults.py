@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 from weakref import WeakSet
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.lab.faults.kinds import FaultKind
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.bus.guest_commands import DeviceChange, Rebuild, Rescue, Spawn
 from kilonova.core import clock, phases
+from kilonova.core.data_classes import dataclass
 from kilonova.lab.faults.active_faults import ActiveFaults, Fault
 from kilonova.lab.faults.kinds import (
     CALLS,

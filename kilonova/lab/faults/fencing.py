@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from kilonova.clients.fencing import FenceDevice, FencingFailed
+from kilonova.core.data_classes import dataclass
 from kilonova.lab.faults.active_faults import ActiveFaults, Fault
 from kilonova.lab.faults.kinds import HOST_UNREACHABLE, HYPERVISOR_HUNG, FaultKind
 

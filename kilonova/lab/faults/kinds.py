@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final, Literal
 
 from kilonova.bus.calls import COMMANDS
+from kilonova.core.data_classes import dataclass
 
 SERVICES: Final = ("compute", "network", "volume", "image", "identity", "placement", "scheduler", "load-balancer")
 CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}

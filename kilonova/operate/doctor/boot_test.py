@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.clients.rest import RestClient
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 from kilonova.db import cell_schema
 from kilonova.db.queries.workflows import journal, journal_history
 from kilonova.operate.doctor.boot_test_resources import BootTestResources, defer_interrupt

@@ -5,13 +5,14 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Final, TypeVar
 
 from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, RemoteNotFound, RemoteUnavailable, RestClient
 from kilonova.core import clock, ids
+from kilonova.core.data_classes import dataclass
 from kilonova.operate.doctor.report import CheckFailed, format_error
 
 T = TypeVar("T")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Any
 
@@ -13,6 +13,7 @@ from kilonova.cells.cell_databases import CELL0
 from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.conf.database_urls import build_opener
 from kilonova.core import liveness
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries import api_transport_url, hosts, services
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor import databases

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from kilonova.clients import baremetal, compute, placement, shares, volumes
 from kilonova.clients.auth import build_endpoint_lookup
 from kilonova.clients.rest import EndpointNotFound, Response, RestClient, TransportError
+from kilonova.core.data_classes import dataclass
 from kilonova.operate.doctor import tls
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report
 from kilonova.operate.placement.status import Result

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from kilonova.conf.load import ConfigError
 from kilonova.core.concurrency import runtime
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.operate.placement.status import Result
 from kilonova.sql import error_kinds

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.store.schema import (
     allocations,
     consumer_types,

@@ -7,13 +7,13 @@ not exist. Allocations without a provider or class are left out and counted.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.sql.external_database import translate_errors
 from kilonova.sql.urls import mask_password

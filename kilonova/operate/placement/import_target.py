@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.operate.placement import import_source
 from kilonova.operate.placement.import_source import ImportSource
 from kilonova.placement.store.change_log import ChangeKind

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.operate.placement import import_source
 from kilonova.operate.placement.import_source import UNRECORDED, ImportSource, importable
 from kilonova.placement.store import schema

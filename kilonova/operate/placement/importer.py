@@ -10,9 +10,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 from kilonova.operate.placement import (
     import_consumers,

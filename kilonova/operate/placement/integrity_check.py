@@ -7,12 +7,12 @@ repair checks again under the lock that writers take. Each provider is repaired 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any, Final
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.operate.placement.provider_roots import find_roots
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.change_log import ChangeKind

@@ -6,11 +6,11 @@ The table is created by the first import. It has no alembic revision, because th
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.sql import migrate
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database

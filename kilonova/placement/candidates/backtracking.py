@@ -12,8 +12,8 @@ slots than Python has stack frames.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.candidates.same_subtree import SubtreeConditions
 from kilonova.placement.candidates.search_space import SearchSpace
 

@@ -7,10 +7,11 @@ with any provider of that tree. The tree's root is called the scope's "anchor".
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 
 import numpy as np
 
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.candidates import row_filters
 from kilonova.placement.candidates.request import Query, RequestGroup, Slot
 from kilonova.placement.candidates.snapshot import Ints, Mask, ProviderSnapshot, Rows

@@ -9,12 +9,13 @@ have an inventory of it. Traits are bits in words of 64, aggregates are sorted a
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 import numpy as np
 import numpy.typing as npt
+
+from kilonova.core.data_classes import dataclass
 
 Ints = npt.NDArray[np.int64]
 Rows = npt.NDArray[np.int32]

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from datetime import datetime
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.store.project_usages import CONSUMERS
 from kilonova.placement.store.schema import (
     allocations,

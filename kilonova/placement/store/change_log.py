@@ -15,11 +15,11 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 import sqlalchemy as sa
 
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.store.schema import change_heads, changes
 from kilonova.sql.connection import Connection
 

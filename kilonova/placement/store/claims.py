@@ -13,13 +13,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.errors import (
     BadRequest,
     CapacityExceeded,

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.errors import BadRequest, ConcurrentUpdate, InventoryInUse, ObjectNotFound
 from kilonova.placement.store import providers
 from kilonova.placement.store.name_tables import read_class_ids

@@ -8,7 +8,6 @@ renamed them.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from functools import cache
 from typing import Any
@@ -16,6 +15,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.store.schema import consumer_types, resource_classes, traits
 from kilonova.placement.store.transactions import Transaction, insert_row
 from kilonova.sql.connection import Connection

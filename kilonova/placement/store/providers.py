@@ -6,13 +6,13 @@ change of a provider's name or parent does not change its generation.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.errors import (
     BadRequest,
     DuplicateName,

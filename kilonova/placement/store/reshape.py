@@ -7,10 +7,10 @@ and finally the inventories that are not in the new set are removed. If anything
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.placement.errors import ReshapeProviderNotFound
 from kilonova.placement.store import claims, inventories, providers
 from kilonova.placement.store.claims import Claim, IncompleteConsumer

@@ -15,13 +15,14 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC
 from typing import TypeVar
 
 from sqlalchemy.exc import SQLAlchemyError
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import Metric
 from kilonova.placement.candidates import partial_snapshot, snapshot_update

@@ -9,13 +9,13 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy import exc
 
 from kilonova.core import clock, ids
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 from kilonova.core.metrics import OFF, Meters
 from kilonova.placement.errors import ConcurrentUpdate

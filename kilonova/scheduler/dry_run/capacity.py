@@ -10,12 +10,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final
 
 from msgspec.structs import replace as changed
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.humanize import format_count
 from kilonova.core.scheduling.capacity import Capacity, HostGroupCapacity, LimitingFactor
 from kilonova.core.scheduling.errors import NoValidHost

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.humanize import format_count, format_list, to_natural_key
 from kilonova.core.scheduling.eligibility import MAX_COLUMNS, Cell, Column, Rejection, Row, Subject

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency.background_queue import BackgroundQueue
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries import decisions
 from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.explain.decision_report import build_decision

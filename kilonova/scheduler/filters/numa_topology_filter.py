@@ -8,9 +8,9 @@ with the same hardware and usage share a result.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import lru_cache
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.topology import GuestTopology, Limits
 from kilonova.core.pci.pools import NoDevice

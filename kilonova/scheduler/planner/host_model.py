@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from operator import sub, truediv
 from typing import Final
 
@@ -11,6 +10,7 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.host_fit import HardwareRequest
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries.host_states import HostRow

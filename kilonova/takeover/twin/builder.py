@@ -5,7 +5,6 @@ from __future__ import annotations
 import zipfile
 from collections.abc import Callable
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
 from pathlib import Path
 
 from kilonova.all_in_one import database_templates
@@ -14,6 +13,7 @@ from kilonova.conf.all_in_one import TWIN_ARCHIVE
 from kilonova.conf.database_urls import CELL0_FILE
 from kilonova.conf.twin import Twin
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries import cell_mappings
 from kilonova.sql.engine import Database
 from kilonova.takeover import importer

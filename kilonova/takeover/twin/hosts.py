@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from kilonova.conf.twin import TwinHost
 from kilonova.core import clock, json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.serialization import dump_host
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
 from kilonova.core.pci.devices import DeviceSpecInvalid, PciDevice, parse_specs

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from kilonova.conf.applications import DECLARED
 from kilonova.conf.config_files import escape, format_key, locate, read_assignments
+from kilonova.core.data_classes import dataclass
 
 _GROUPS: Final = ("filter_scheduler", "metrics", "quota", "scheduler")
 _KEYS: Final = (

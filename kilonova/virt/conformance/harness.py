@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Vif
 from kilonova.core import states
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.driver import (
     Driver,
     Lifecycle,

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.groups.libvirt_disks import IMAGES_TYPE
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
+from kilonova.core.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,10 +7,10 @@ A name is in `domain_xml.properties` if it becomes domain XML, and else in one o
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.bus.guest import GuestSpec, Vif
+from kilonova.core.data_classes import dataclass
 from kilonova.core.image_properties import is_true
 from kilonova.core.pci import mdev, ports
 from kilonova.virt.driver import GuestAborted

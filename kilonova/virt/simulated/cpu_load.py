@@ -5,11 +5,12 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
 from kilonova.conf.settings import option, read_settings
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.simulated.hardware import HardwareInvalid
 

@@ -11,8 +11,8 @@ import logging
 import re
 import threading
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, KilonovaError
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed
 

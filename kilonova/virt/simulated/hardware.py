@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core import memory_encryption
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.cpus import to_mask
 from kilonova.core.pci.devices import DeviceType, PciDevice

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.simulated import font
 
 COLUMNS: Final = 80

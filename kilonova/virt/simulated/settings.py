@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple, field
 from typing import Any
 
 from kilonova.conf.settings import option, read_settings
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.host import HostIdentity, HostState
 from kilonova.virt.simulated import faults, hardware
 from kilonova.virt.simulated.cpu_load import CpuLoad

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.simulated.boot_log import KERNEL_VERSION, build_boot_log
 from kilonova.virt.simulated.store import Guest
 

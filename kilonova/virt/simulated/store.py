@@ -7,13 +7,13 @@ control plane.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import clock, states
+from kilonova.core.data_classes import dataclass
 from kilonova.sql.local_store import LocalStore
 from kilonova.virt.host import DedicatedResources, Usage
 

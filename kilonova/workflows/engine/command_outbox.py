@@ -15,7 +15,6 @@ import logging
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.bus import agent_features
@@ -23,6 +22,7 @@ from kilonova.bus.interface import Bus
 from kilonova.bus.rpc_method import Call
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.sql.transient_errors import log_failure
 from kilonova.workflows.engine.context import AgentAddress

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import preserved
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries.workflows import journal as sql
 from kilonova.db.queries.workflows import journal_statements
 from kilonova.workflows.engine import state_machine

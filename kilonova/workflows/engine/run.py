@@ -7,7 +7,7 @@ engine's scheduling state for the workflow, guarded by the engine's lock.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from typing import Any
 
@@ -17,6 +17,7 @@ from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
 from kilonova.core import clock, json, seeded_random
 from kilonova.core.context import Context, from_message
+from kilonova.core.data_classes import dataclass
 from kilonova.db.queries.workflows import journal as sql
 from kilonova.db.queries.workflows.new_workflow import ActionRecord
 from kilonova.workflows.engine import state_machine

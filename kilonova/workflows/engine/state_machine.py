@@ -9,11 +9,11 @@ converts them when another release has written the checkpoint.
 from __future__ import annotations
 
 from collections.abc import Set
-from dataclasses import dataclass
 from typing import Any, Literal
 
 import msgspec
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.db.queries.workflows.journal import FORMAT
 from kilonova.workflows.engine.step import NOTHING, Alternates, Failure, Step, Workflow

@@ -20,7 +20,7 @@ This module knows nothing of servers, hosts or volumes.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
@@ -28,6 +28,7 @@ import msgspec
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.workflows.journal_statements import CANCEL as CANCEL
 from kilonova.db.queries.workflows.new_workflow import ActionRecord

@@ -9,11 +9,11 @@ from __future__ import annotations
 import logging
 import traceback
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from kilonova.core import clock, seeded_random, tracing
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries.workflows import journal as sql
 from kilonova.sql.connection import Connection

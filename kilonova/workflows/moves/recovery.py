@@ -10,7 +10,6 @@ The workflow ends if only servers without room are left. `compute.ha.leftovers` 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -26,6 +25,7 @@ from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.evacuate import find_shelved_image
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, ids, states
+from kilonova.core.data_classes import dataclass
 from kilonova.core.server import Server
 from kilonova.db.queries import host_recoveries, migrations, move_batches, servers
 from kilonova.db.queries.migrations import Migration

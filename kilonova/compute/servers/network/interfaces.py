@@ -7,7 +7,6 @@ has released it. Every change of the list locks the row, so that a port cannot b
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
@@ -36,6 +35,7 @@ from kilonova.compute.servers.network.port_ownership import Port, is_attached
 from kilonova.core import ids
 from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unavailable
 from kilonova.core.server import Server, normalize_vifs
 from kilonova.db.queries import servers

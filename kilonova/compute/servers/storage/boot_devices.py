@@ -6,7 +6,6 @@ They are validated against the API's rules and against Cinder. `boot_volumes` re
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -19,6 +18,7 @@ from kilonova.compute.servers.storage.block_device_mapping import EPHEMERAL, SWA
 from kilonova.compute.servers.storage.volume_zones import choose_zone
 from kilonova.core import ids
 from kilonova.core.context import Context
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.core.server import BlockDevice, boots_from_volume
 

@@ -7,7 +7,7 @@ statement.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from itertools import product
 from math import prod
@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 
 from kilonova.core import regex, states
+from kilonova.core.data_classes import dataclass
 from kilonova.db.cell_schema import instance_addresses, instances, tags
 from kilonova.sql import paging
 

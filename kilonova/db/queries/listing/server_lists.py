@@ -7,13 +7,13 @@ marker's position in that index. The statement for each combination of filters i
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import cmp_to_key, lru_cache
 from typing import Any, Final
 
 import sqlalchemy as sa
 
 from kilonova.core import states
+from kilonova.core.data_classes import dataclass
 from kilonova.core.server import Server
 from kilonova.db.cell_schema import instances
 from kilonova.db.queries.listing import server_filters

@@ -8,13 +8,13 @@ the contents of a workflow's log.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
 from kilonova.core import clock, json
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.workflows.journal_statements import CANCEL, HELD, JournalTables, Statements, get_statements

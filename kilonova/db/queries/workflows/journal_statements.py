@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import mysql, sqlite
 
+from kilonova.core.data_classes import dataclass
 from kilonova.sql.engine import Database
 
 LIVE = ("running", "undoing", "parked")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
+
+from kilonova.core.data_classes import dataclass
 
 
 class NoParams(msgspec.Struct, frozen=True):

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, fields, replace
+from dataclasses import fields, replace
 from ipaddress import IPv4Address, ip_address, ip_interface, ip_network
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import addresses, tables
 from kilonova.embedded.network.dataplane import device_names

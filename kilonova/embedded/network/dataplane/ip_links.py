@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any, Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.network.dataplane.model import Interface, Route
 from kilonova.embedded.network.dataplane.nft import Table
 

@@ -6,9 +6,10 @@ tenant-supplied text. The exceptions, `Port.project` and `Port.dhcp_options`, ar
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Interface, IPv6Network
 from typing import Final
+
+from kilonova.core.data_classes import dataclass
 
 Address = IPv4Address | IPv6Address
 Prefix = IPv4Network | IPv6Network

@@ -5,10 +5,11 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final
 
 from kilonova.core import json
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.network.dataplane import (
     bridge_rules,
     device_names,

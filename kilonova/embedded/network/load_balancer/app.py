@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any, Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded import error_formats
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.network.api_conventions import NetworkContext, Op, Request

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 import sqlalchemy as sa
 
+from kilonova.core.data_classes import dataclass
 from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.network.load_balancer import tables
 from kilonova.embedded.network.tables import ALLOCATIONS, FLOATING_IPS, PORTS, SUBNETS

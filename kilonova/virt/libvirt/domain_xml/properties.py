@@ -7,12 +7,12 @@ It is the main part of the support matrix (`virt.libvirt.support_matrix`).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import image_properties
+from kilonova.core.data_classes import dataclass
 from kilonova.core.numa.cpu_topology import LEVELS
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.domain_xml.elements import put

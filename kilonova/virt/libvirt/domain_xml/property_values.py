@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.image_properties import is_true
 
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Final
 
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.driver import HypervisorUnreachable
 
 MAX_SLOW_CALLS: Final = 3

@@ -10,12 +10,12 @@ import itertools
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import lru_cache
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.concurrency.bounded_call import BoundedCall
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains

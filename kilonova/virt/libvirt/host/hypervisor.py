@@ -6,11 +6,11 @@ import logging
 import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from kilonova.bus.consoles import ConsoleKind
+from kilonova.core.data_classes import dataclass
 from kilonova.disk_images import direct_io
 from kilonova.virt.driver import Sources
 from kilonova.virt.libvirt.host.connection import Connection

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 import shutil
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
 from pathlib import Path
@@ -17,6 +16,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.conf.load import ConfigError
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.host import CellFacts, HostIdentity, HostState
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.addresses import is_address
 from kilonova.core.pci.devices import DeviceType, PciDevice
 from kilonova.core.pci.mdev import MdevCapacity

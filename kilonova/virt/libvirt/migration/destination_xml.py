@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from copy import deepcopy
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.libvirt.domain_xml.cpu import pin_io_threads, unpin_io_threads
 from kilonova.virt.libvirt.domain_xml.storage import BUFFERED_MODES
 from kilonova.virt.libvirt.guest import passthrough

@@ -10,7 +10,6 @@ import logging
 from collections.abc import Mapping
 from concurrent.futures import Future
 from contextlib import closing, suppress
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 import msgspec
@@ -18,6 +17,7 @@ from msgspec.structs import replace
 
 from kilonova.bus.live_migration import Amounts, Phase, Plan, Progress
 from kilonova.core import clock
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, HypervisorUnreachable

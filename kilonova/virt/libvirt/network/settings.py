@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import importlib.util
 import logging
-from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
+from kilonova.core.data_classes import dataclass
 
 LOG = logging.getLogger(__name__)
 

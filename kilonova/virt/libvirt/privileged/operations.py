@@ -10,11 +10,11 @@ import stat
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from kilonova.core import ids
+from kilonova.core.data_classes import dataclass
 
 _COMMAND_SECONDS: Final = 120
 _LINK_COMMANDS: Final = re.compile(

@@ -8,12 +8,12 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from xml.etree import ElementTree as ET
 
 from msgspec.structs import replace
 
 from kilonova.bus.guest import Disk
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml import domain

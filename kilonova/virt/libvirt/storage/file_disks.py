@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
 
 from kilonova.bus.guest import Disk
+from kilonova.core.data_classes import dataclass
 from kilonova.disk_images import files, qemu_img
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain

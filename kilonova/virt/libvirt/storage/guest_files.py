@@ -14,10 +14,10 @@ from __future__ import annotations
 import errno
 import shutil
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.disk_images.files import create_atomically, list_matching
 from kilonova.virt.driver import Keep
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
 from kilonova.bus.guest import Disk
+from kilonova.core.data_classes import dataclass
 
 Role = Literal["root", "ephemeral", "swap", "config", "volume", "rescue", "kernel", "ramdisk"]
 

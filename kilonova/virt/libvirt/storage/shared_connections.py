@@ -12,10 +12,10 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from kilonova.core.data_classes import dataclass
 from kilonova.disk_images import files
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor

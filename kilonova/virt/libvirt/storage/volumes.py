@@ -6,12 +6,13 @@ import platform
 import shlex
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from kilonova.bus.guest import Disk
+from kilonova.core.data_classes import dataclass
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import (
