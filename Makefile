@@ -113,7 +113,8 @@ docs: $(VENV)/.dev  ## Generate docs/reference, and build the manual as a site i
 	$(VENV)/bin/python -m tools.reference
 	$(VENV)/bin/mkdocs build
 
-tables: $(VENV)/.test  ## Generate the tables of errors and statement counts that tests compare with
+tables: $(VENV)/.test  ## Generate the SQL of empty databases, and the tables of errors and statement counts that tests compare with
+	KILONOVA_TEST_WRITE_TABLES=1 $(VENV)/bin/pytest tests/unit/sql/test_sqlite_scripts.py
 	KILONOVA_TEST_WRITE_TABLES=1 $(VENV)/bin/pytest -k "not postgresql and not mariadb" tests/contract/test_errors.py \
 		tests/workflows/test_statement_counts.py tests/scenario/test_read_statement_counts.py
 

@@ -16,7 +16,7 @@ from kilonova.placement.store import db_sync
 from kilonova.placement.store import schema as placement_schema
 from kilonova.sql import migrate
 
-_SCHEMAS: Final = {
+SCHEMAS: Final = {
     "api": (api_schema.metadata, "kilonova.db.migrations.api", None),
     "cell": (cell_schema.metadata, "kilonova.db.migrations.cell", None),
     "placement": (placement_schema.metadata, db_sync.REVISIONS, db_sync.insert_initial_rows),
@@ -45,4 +45,4 @@ def create_missing(path: Path, schema: str, *, durable: bool) -> None:
 
 @cache
 def _build_template(schema: str) -> bytes:
-    return migrate.build_template(*_SCHEMAS[schema])
+    return migrate.build_template(*SCHEMAS[schema])
