@@ -11,6 +11,7 @@ from kilonova.embedded.images.records import ImageContext
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.images.uploads import store_image_data
 
+_MIB = 1024 * 1024
 _DESCRIPTION = "A placeholder: an empty disk of {size} MiB without an operating system"
 
 # (name, MiB). Client suites look for a small qcow2 image named cirros-…-disk, and for a second one.
@@ -36,4 +37,4 @@ def bootstrap(api: ImageContext, *, owner: str, omit: Collection[str] = ()) -> N
             # The image is also queued if an earlier start was interrupted before the upload.
             empty = IMAGES.update(connection, {"id": row["id"], "status": "queued"}, {"status": "saving"})
         if empty:
-            store_image_data(api, row, io.BytesIO(build_empty_qcow2(size * 1024 * 1024)))
+            store_image_data(api, row, io.BytesIO(build_empty_qcow2(size * _MIB)), virtual_size=size * _MIB)

@@ -104,10 +104,17 @@ class Upload:
 
 
 def store_image_data(
-    api: ImageContext, row: Row, source: Source, expected: int | None = None, status: str = "active"
+    api: ImageContext,
+    row: Row,
+    source: Source,
+    expected: int | None = None,
+    status: str = "active",
+    *,
+    virtual_size: int | None = None,
 ) -> None:
     """Store the data of a `saving` image and set it to `status`; on failure, reset it to `queued`.
 
+    virtual_size: the bytes of the disk, only for data that Kilonova has made itself. They are then not inspected.
     Raises Truncated, the errors of `inspection`, DeletedDuringUpload, StorageFull, or any error of `source`.
     """
     image_id = row["id"]
@@ -116,7 +123,8 @@ def store_image_data(
         try:
             if expected not in (None, stored.size):
                 raise Truncated(expected=expected, size=stored.size)
-            virtual_size = None if status == STAGED else inspection.inspect_data(row, stored.part)
+            if virtual_size is None and status != STAGED:
+                virtual_size = inspection.inspect_data(row, stored.part)
             api.files.commit(image_id, stored)
         except FileNotFoundError as error:  # a reset has removed the file, and closed the database
             raise DeletedDuringUpload(id=image_id) from error
