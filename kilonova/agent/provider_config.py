@@ -9,12 +9,15 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Final
 
-import yaml
-
-from kilonova.core import ids, yaml_documents
+from kilonova.core import ids, lazy_imports
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.text_files import FileInvalid, find_odd_space, read_text
+
+with lazy_imports.postpone():
+    import yaml
+
+    from kilonova.core import yaml_documents
 
 LOG = logging.getLogger(__name__)
 

@@ -19,8 +19,6 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.all_in_one.databases import Databases
 from kilonova.all_in_one.lab import create_lab, create_lab_apps, instrument_apis
 from kilonova.all_in_one.process_wide_objects import SharedResources
-from kilonova.api.compute.app import make_app as compute_app
-from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import calls, notifications
 from kilonova.bus.in_process import LocalBus
 from kilonova.cells import denormalized_tables
@@ -33,7 +31,7 @@ from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOneSettings
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
-from kilonova.core import clock
+from kilonova.core import clock, lazy_imports
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.data_classes import dataclass
@@ -62,10 +60,22 @@ from kilonova.wiring.consoleproxy import create_console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
 from kilonova.wiring.metrics import create_meters
-from kilonova.wiring.process_components import Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
+from kilonova.wiring.process_components import (
+    Cloud,
+    DeferredApp,
+    Part,
+    WsgiApp,
+    build_on_first_request,
+    mount_apps,
+    strip_path_prefix,
+)
 from kilonova.wiring.scheduler_assembly import create_scheduler
 from kilonova.wiring.webui import add_web_ui
 from kilonova.workflows.engine.settings import EngineSettings
+
+with lazy_imports.postpone():
+    from kilonova.api.compute.app import make_app as compute_app
+    from kilonova.api.scheduler import app as scheduler_api
 
 if TYPE_CHECKING:
     from kilonova.all_in_one.qemu_guests import QemuHosts
@@ -126,8 +136,9 @@ def assemble(
     auth_uri = embedded.settings.identity_url
     apps["placement"] = _create_placement_app(dbs, embedded, auth_uri, shared.placement_policy)
     behind, links = embedded.build_middleware("compute"), conf.api.compute_link_prefix
-    apps["compute"] = compute_app(api, policy, auth_uri=auth_uri, behind=behind, link_prefix=links)
-    apps["scheduler"] = _create_scheduler_app(shared.scheduler_policy, api, embedded)
+    compute = partial(compute_app, api, policy, auth_uri=auth_uri, behind=behind, link_prefix=links)
+    apps["compute"] = build_on_first_request(compute)
+    apps["scheduler"] = _create_scheduler_app(shared, api, embedded)
     apps["metadata"] = _create_metadata_app(conf, api, _get_metadata_secret(conf, settings), process_meters)
     qemu_hosts = _create_qemu_hosts(conf, settings, api, embedded) if settings.use_qemu else None
     if qemu_hosts:
@@ -217,6 +228,7 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         multiattach_type=file is None or file.declared.multiattach_type,
         region=settings.region,
         cheap_hashes=settings.temporary,
+        generated_passwords=settings.generated_passwords,
     )
 
 
@@ -232,9 +244,12 @@ def _create_placement_app(dbs: Databases, embedded: EmbeddedServices, auth_uri: 
     return embedded.build_middleware("placement", policy)(app)
 
 
-def _create_scheduler_app(policy: Policy, api: ApiContext, embedded: EmbeddedServices) -> WsgiApp:
-    behind = embedded.build_middleware("scheduler", policy)
-    return scheduler_api.make_app(api, policy, auth_uri=embedded.settings.identity_url, behind=behind)
+def _create_scheduler_app(shared: SharedResources, api: ApiContext, embedded: EmbeddedServices) -> WsgiApp:
+    def build() -> WsgiApp:
+        behind = embedded.build_middleware("scheduler", policy := shared.scheduler_policy)
+        return scheduler_api.make_app(api, policy, auth_uri=embedded.settings.identity_url, behind=behind)
+
+    return build() if shared.compute_policy.has_files else build_on_first_request(build)  # its policy checks them too
 
 
 def _get_metadata_secret(conf: Any, settings: AllInOneSettings) -> str:

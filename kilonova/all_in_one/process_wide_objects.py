@@ -7,12 +7,15 @@ import threading
 from functools import cached_property
 from typing import Any, Final
 
-from kilonova.api.scheduler import app as scheduler_api
-from kilonova.api.scheduler import policy as scheduler_policy
+from kilonova.core import lazy_imports
 from kilonova.http.long_polling import TaskWaits
 from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.placement import app as placement
 from kilonova.placement import policy as placement_policy
+
+with lazy_imports.postpone():
+    from kilonova.api.scheduler import app as scheduler_api
+    from kilonova.api.scheduler import policy as scheduler_policy
 
 _COLLECT_AFTER: Final = 8  # clouds
 

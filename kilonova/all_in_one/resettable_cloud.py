@@ -23,7 +23,7 @@ from kilonova.compute.cloud_status import get_database_label
 from kilonova.conductor import cloud_metrics
 from kilonova.conf.all_in_one import TWIN_ARCHIVE, AllInOneSettings
 from kilonova.conf.overrides import Overlay
-from kilonova.core import seeded_random
+from kilonova.core import lazy_imports, seeded_random
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import preserved
 from kilonova.core.data_classes import dataclass
@@ -33,13 +33,15 @@ from kilonova.embedded.identity import tokens
 from kilonova.http import monitoring_paths
 from kilonova.http.request_pausing import Gate
 from kilonova.lab.reset_and_snapshot_protocols import CloudControls, CloudManager
-from kilonova.lab.seeded_requests import SeededRequestMiddleware
 from kilonova.lab.snapshot_files import CloudSnapshot, StateFiles
 from kilonova.sql.error_kinds import format_error
 from kilonova.wiring.agent import build_hypervisor_check
 from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.monitoring import Monitor
 from kilonova.wiring.process_components import send_error
+
+with lazy_imports.postpone():
+    from kilonova.lab.seeded_requests import SeededRequestMiddleware
 
 if TYPE_CHECKING:
     from kilonova.all_in_one.cloud_file.applier import Applier

@@ -21,7 +21,7 @@ from kilonova.conf.config_files import read_assignments
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
-from kilonova.core import log, tracing
+from kilonova.core import lazy_imports, log, tracing
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.http import session_path
@@ -86,7 +86,17 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         from kilonova.all_in_one.namespace_monitor import NamespaceMonitor
 
         parts.append(NamespaceMonitor(settings, lambda inside: server(sockets=[inside]), main.restart_hosts))
-    return Cloud(settings.base_url, parts, main.current.databases.opened, server())
+    process = Cloud(settings.base_url, parts, main.current.databases.opened, server())
+    process.preload = partial(_preload, shared)
+    return process
+
+
+def _preload(shared: SharedResources) -> None:
+    try:
+        lazy_imports.load_postponed()
+        _ = shared.scheduler_policy  # so that it has rules to keep if a malformed policy file appears
+    except Exception:
+        LOG.warning("Some parts could not be loaded in advance; their first use tries again", exc_info=True)
 
 
 def try_settings(settings: AllInOneSettings) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import errno
+import gc
 import importlib
 import keyword
 import os
@@ -19,7 +20,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from kilonova import __version__
 from kilonova.conf.errors import ConfigError
-from kilonova.core import stack_dump
+from kilonova.core import lazy_imports, stack_dump
 from kilonova.core.errors import KilonovaError
 from kilonova.core.escaping import to_printable
 
@@ -97,6 +98,7 @@ GROUPS = (
 )  # fmt: skip
 COMMANDS = {name: text for group in GROUPS for name, text in group.commands.items()}
 """The subcommands with their help texts."""
+_START_THRESHOLD = 100_000  # new objects between collections; imports make many objects, and little garbage
 _SYNONYMS = {
     **dict.fromkeys(("start", "run", "serve", "create"), "up"),
     **dict.fromkeys(("stop", "halt", "shutdown", "kill"), "down"),
@@ -171,7 +173,9 @@ def _print_error(error: KilonovaError | ConfigError, parsed: argparse.Namespace)
 
 def script() -> NoReturn:
     """Run `kilonova` as a console script and exit with its exit code."""
+    gc.set_threshold(_START_THRESHOLD)
     stack_dump.install()
+    lazy_imports.postpone_in_libraries()
     sys.exit(main())
 
 
@@ -218,6 +222,8 @@ def _parser(name: str | None) -> argparse.ArgumentParser:
         dest="command", metavar="COMMAND", required=True, prog="kilonova", help=argparse.SUPPRESS
     )
     for command, text in COMMANDS.items():
+        if name in COMMANDS and command != name:  # 45 parsers take a tenth of the time of `kilonova status`
+            continue
         child = commands.add_parser(command, help=text, description=text[0].upper() + text[1:] + ".")
         if command == name:
             import_command(command).configure(child)

@@ -21,8 +21,7 @@ from kilonova.bus.notification_payloads import ErrorFault, build_exception_paylo
 from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
 from kilonova.compute.notifications.resources import send_compute_services
-from kilonova.conductor import guest_power_events
-from kilonova.core import clock, json, liveness
+from kilonova.core import clock, json, lazy_imports, liveness
 from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Unavailable
@@ -31,6 +30,9 @@ from kilonova.core.server import Server
 from kilonova.db.queries import compute_nodes, host_faults, host_metrics, host_recoveries, hosts, migrations, servers
 from kilonova.db.queries.host_metrics import MeasuredNode
 from kilonova.sql.engine import Database
+
+with lazy_imports.postpone():
+    from kilonova.conductor import guest_power_events
 
 LOG = logging.getLogger(__name__)
 

@@ -23,25 +23,6 @@ from kilonova.bus.calls import ListReconcilers, Reconcile, ReconcileResult, Reco
 from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor import metrics
-from kilonova.conductor.reconcilers import (
-    action_timeouts,
-    allocations,
-    archive,
-    console_tokens,
-    group_hosts,
-    guests,
-    instance_mappings,
-    migrations,
-    ports,
-    quota_usage,
-    rebalancing,
-    shares,
-    shelved_servers,
-    soft_deleted_servers,
-    stuck_boots,
-    stuck_servers,
-    volumes,
-)
 from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, get_hold_reasons
 from kilonova.conductor.reconcilers.state_between_runs import (
     MAX_DELAY_S,
@@ -49,7 +30,7 @@ from kilonova.conductor.reconcilers.state_between_runs import (
     get_remaining_grace,
     select_due,
 )
-from kilonova.core import clock, context, ids
+from kilonova.core import clock, context, ids, lazy_imports
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
@@ -58,17 +39,37 @@ from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
 from kilonova.core.metrics import OFF, Meters
 from kilonova.sql.transient_errors import log_failure
 
+with lazy_imports.postpone():
+    from kilonova.conductor.reconcilers.action_timeouts import find as find_action_timeouts
+    from kilonova.conductor.reconcilers.allocations import find as find_allocations
+    from kilonova.conductor.reconcilers.archive import find as find_archive
+    from kilonova.conductor.reconcilers.console_tokens import find as find_console_tokens
+    from kilonova.conductor.reconcilers.group_hosts import find as find_group_hosts
+    from kilonova.conductor.reconcilers.guests import find as find_guests
+    from kilonova.conductor.reconcilers.instance_mappings import find as find_instance_mappings
+    from kilonova.conductor.reconcilers.migrations import find as find_migrations
+    from kilonova.conductor.reconcilers.ports import find as find_ports
+    from kilonova.conductor.reconcilers.quota_usage import find as find_quota_usage
+    from kilonova.conductor.reconcilers.rebalancing import find as find_rebalancing
+    from kilonova.conductor.reconcilers.rebalancing import measure as measure_rebalancing
+    from kilonova.conductor.reconcilers.shares import find as find_shares
+    from kilonova.conductor.reconcilers.shelved_servers import find as find_shelved_servers
+    from kilonova.conductor.reconcilers.soft_deleted_servers import find as find_soft_deleted_servers
+    from kilonova.conductor.reconcilers.stuck_boots import find as find_stuck_boots
+    from kilonova.conductor.reconcilers.stuck_servers import find as find_stuck_servers
+    from kilonova.conductor.reconcilers.volumes import find as find_volumes
+
 LOG = logging.getLogger(__name__)
 
 _DELAY_FACTOR = 4  # the delay is at least this many times the last run's duration
 _CORE_SHARE = 0.0025  # of one CPU core, for each reconciler in _FULL_SCANS
 _FULL_SCANS: Final = (
-    instance_mappings.find,
-    quota_usage.find,
-    ports.find,
-    volumes.find,
-    group_hosts.find,
-    allocations.find,
+    find_instance_mappings,
+    find_quota_usage,
+    find_ports,
+    find_volumes,
+    find_group_hosts,
+    find_allocations,
 )
 """Reconcilers that read the whole cloud in each run, and find nothing in a healthy one."""
 _RECOVERY_S = 300.0  # after a start, which may follow a restore or a power failure
@@ -130,23 +131,23 @@ class Reconciler:
 
 
 RECONCILERS: Final[tuple[Reconciler, ...]] = (
-    Reconciler("guests", 60.0, guests.find, "guests without a server, and servers that are not as their guest"),
-    Reconciler("stuck_boots", 60.0, stuck_boots.find, "servers whose creation stopped before a cell had them"),
-    Reconciler("stuck_servers", 60.0, stuck_servers.find, "servers with a task that nobody does"),
-    Reconciler("timeouts", 60.0, action_timeouts.find, "builds, reboots and rescues that take too long"),
-    Reconciler("deleted_servers", 60.0, soft_deleted_servers.find, "soft-deleted servers whose time is up"),
-    Reconciler("shelved_servers", 60.0, shelved_servers.find, "shelved servers that are to leave their host"),
-    Reconciler("migrations", 60.0, migrations.find, "unconfirmed resizes, evacuated guests, and stale migrations"),
-    Reconciler("mappings", 60.0, instance_mappings.find, "servers that the API database does not know as they are"),
-    Reconciler("quota_usage", 60.0, quota_usage.find, "projects whose usage is not the sum of their servers"),
-    Reconciler("ports", 60.0, ports.find, "ports without their server, and interfaces without their port"),
-    Reconciler("volumes", 60.0, volumes.find, "volumes without their server, and servers without their volume"),
-    Reconciler("shares", 60.0, shares.find, "access to shares that no server needs"),
-    Reconciler("group_hosts", 60.0, group_hosts.find, "members of server groups that are recorded on the wrong host"),
-    Reconciler("allocations", 60.0, allocations.find, "allocations without a server, and servers without allocations"),
-    Reconciler("archive", 3600.0, archive.find, "deleted servers that are to be archived or purged"),
-    Reconciler("console_tokens", 300.0, console_tokens.find, "console tokens that have expired"),
-    Reconciler("rebalance", 60.0, rebalancing.find, "a scheduled rebalancing that is due", rebalancing.measure),
+    Reconciler("guests", 60.0, find_guests, "guests without a server, and servers that are not as their guest"),
+    Reconciler("stuck_boots", 60.0, find_stuck_boots, "servers whose creation stopped before a cell had them"),
+    Reconciler("stuck_servers", 60.0, find_stuck_servers, "servers with a task that nobody does"),
+    Reconciler("timeouts", 60.0, find_action_timeouts, "builds, reboots and rescues that take too long"),
+    Reconciler("deleted_servers", 60.0, find_soft_deleted_servers, "soft-deleted servers whose time is up"),
+    Reconciler("shelved_servers", 60.0, find_shelved_servers, "shelved servers that are to leave their host"),
+    Reconciler("migrations", 60.0, find_migrations, "unconfirmed resizes, evacuated guests, and stale migrations"),
+    Reconciler("mappings", 60.0, find_instance_mappings, "servers that the API database does not know as they are"),
+    Reconciler("quota_usage", 60.0, find_quota_usage, "projects whose usage is not the sum of their servers"),
+    Reconciler("ports", 60.0, find_ports, "ports without their server, and interfaces without their port"),
+    Reconciler("volumes", 60.0, find_volumes, "volumes without their server, and servers without their volume"),
+    Reconciler("shares", 60.0, find_shares, "access to shares that no server needs"),
+    Reconciler("group_hosts", 60.0, find_group_hosts, "members of server groups that are recorded on the wrong host"),
+    Reconciler("allocations", 60.0, find_allocations, "allocations without a server, and servers without allocations"),
+    Reconciler("archive", 3600.0, find_archive, "deleted servers that are to be archived or purged"),
+    Reconciler("console_tokens", 300.0, find_console_tokens, "console tokens that have expired"),
+    Reconciler("rebalance", 60.0, find_rebalancing, "a scheduled rebalancing that is due", measure_rebalancing),
 )
 
 

@@ -10,8 +10,11 @@ from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kilonova.core import ids
+from kilonova.core import lazy_imports
 from kilonova.core.data_classes import dataclass
+
+with lazy_imports.postpone():
+    from kilonova.core.ids import new_key, new_password
 
 if TYPE_CHECKING:
     from kilonova.conf.cloud_file import CloudFile
@@ -53,8 +56,8 @@ class Secrets:
     demo_password: str = field(repr=False)
     alt_demo_password: str = field(repr=False)
     service_password: str = field(repr=False)
-    metadata_secret: str = field(default_factory=ids.new_password, repr=False)
-    password_key: str = field(default_factory=ids.new_key, repr=False)
+    metadata_secret: str = field(default_factory=new_password, repr=False)
+    password_key: str = field(default_factory=new_key, repr=False)
 
 
 @dataclass(frozen=True)
@@ -80,6 +83,7 @@ class AllInOneSettings:
 
     secrets: passwords for users that do not exist yet; with `reset_admin`, the existing user admin gets the new
         password too.
+    generated_passwords: those of `secrets` that this start has generated.
     checked: a callback, run after the start-up checks have passed and before anything is changed.
 
     seed: makes ids and random choices repeatable.
@@ -110,6 +114,7 @@ class AllInOneSettings:
     apply_cloud_file: bool = False
     twin: Twin | None = None
     lab: bool = False
+    generated_passwords: frozenset[str] = field(default=frozenset(), repr=False)
 
     @property
     def project(self) -> str:

@@ -9,11 +9,15 @@ from pathlib import Path
 from typing import Annotated, Final
 
 import msgspec
-import yaml
 
-from kilonova.core import text_files, yaml_documents, yaml_structs
+from kilonova.core import lazy_imports, text_files, yaml_structs
 from kilonova.core.text_files import FileInvalid
 from kilonova.core.yaml_structs import Located
+
+with lazy_imports.postpone():
+    import yaml
+
+    from kilonova.core import yaml_documents
 
 HOST_PLACEHOLDER: Final = "{host}"
 _RESERVED_OPTIONS: Final = ("action", "option", "operation")  # the last two are former names of the first

@@ -13,11 +13,15 @@ from functools import cache
 from typing import Any, Final, TypeVar
 
 import msgspec
-import yaml
 from msgspec import inspect
 
-from kilonova.core import yaml_documents
+from kilonova.core import lazy_imports
 from kilonova.core.text_files import FileInvalid, find_odd_space
+
+with lazy_imports.postpone():
+    import yaml
+
+    from kilonova.core import yaml_documents
 
 _FLAGS: Final = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 _PLAIN_TAG: Final = re.compile(r"tag:yaml\.org,2002:(null|bool|int|float|timestamp|str|seq|map|merge|value)")

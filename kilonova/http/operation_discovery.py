@@ -14,7 +14,7 @@ def collect_operations(package: ModuleType, *, besides: tuple[str, ...] = ()) ->
 
     Modules are visited in name order, which does not affect routing.
 
-    besides: modules to skip, because they themselves import the collected operations.
+    besides: modules to skip, such as those that themselves import the collected operations.
     """
     ops: list[AnyOp] = []
     for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):

@@ -14,6 +14,7 @@ import logging
 import threading
 import warnings
 from collections.abc import Callable, Iterable, Mapping
+from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +34,7 @@ RELOAD_SECONDS = 5.0
 Target = Mapping[str, Any]
 Compiled = Callable[[Context, Target], bool]
 
+_CHECK_ENTRY_POINTS = "oslo.policy.rule_checks"
 _REASON = "The default now tells readers, members, managers and administrators of a project apart."
 
 
@@ -97,6 +99,7 @@ class Policy:
         policy_file: str | None = None,
         administrators: str = "context_is_admin",
     ) -> None:
+        _register_extension_checks()
         self._administrators = administrators
         self.enforcer = policy.Enforcer(conf, policy_file=policy_file)
         self.enforcer.suppress_default_change_warnings = True
@@ -110,6 +113,11 @@ class Policy:
         self._last_error = ""
         self._next_check = 0.0
         self._load()
+
+    @property
+    def has_files(self) -> bool:
+        """Whether an operator's policy file is in force."""
+        return bool(self._checked_files)
 
     def allowed(self, rule: str, ctx: Context, target: Target | None = None) -> bool:
         """Return whether the rule allows the caller to act on the target (default: their own project and user)."""
@@ -171,6 +179,19 @@ class Policy:
             self._compiled = _Compiler(self.enforcer).compile_all()
             self._seen = snapshot
         self._next_check = clock.monotonic() + RELOAD_SECONDS
+
+
+def _register_extension_checks() -> None:
+    """Tell oslo.policy the kinds of checks that packages provide, so that it imports only those that rules use.
+
+    It would import all of them, and with its own kind `http` the library requests.
+    """
+
+    def load_later(entry: EntryPoint) -> Callable[[str, str], Any]:
+        return lambda kind, match: entry.load()(kind, match)
+
+    if _checks.extension_checks is None:
+        _checks.extension_checks = {entry.name: load_later(entry) for entry in entry_points(group=_CHECK_ENTRY_POINTS)}
 
 
 def _to_rule_default(rule: Rule) -> policy.RuleDefault:

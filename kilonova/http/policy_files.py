@@ -10,13 +10,17 @@ from difflib import get_close_matches
 from functools import lru_cache
 from typing import Any, Final
 
-import yaml
 from oslo_policy import _parser
 
 from kilonova.conf.errors import ConfigError
-from kilonova.core import text_files, yaml_documents
+from kilonova.core import lazy_imports, text_files
 from kilonova.core.data_classes import dataclass
 from kilonova.core.text_files import FileInvalid
+
+with lazy_imports.postpone():
+    import yaml
+
+    from kilonova.core import yaml_documents
 
 LOG = logging.getLogger(__name__)
 

@@ -10,20 +10,23 @@ import logging
 import queue
 import re
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import cache, lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from kilonova.clients.rest import Body, Transport, TransportError
-from kilonova.core import tcp
+from kilonova.core import lazy_imports, tcp
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.environ import ErrorLogStream
 from kilonova.http.spans import traced
 from kilonova.sql import deadlocks
 from kilonova.sql.open_transaction import in_transaction
+
+with lazy_imports.postpone():
+    import urllib3
 
 LOG = logging.getLogger(__name__)
 
@@ -167,8 +170,6 @@ def _build_input(body: Body) -> tuple[int | None, Any]:
 
 @cache
 def _get_retry_class() -> Any:
-    import urllib3
-
     class Retry(urllib3.Retry):
         """Closes a pool's idle connections when one of them fails, because they lead to the same peer."""
 
@@ -212,20 +213,33 @@ class SocketTransport:
         keyfile: str | None = None,
         insecure: bool = False,
     ) -> None:
-        import urllib3  # imported here, because an all-in-one process needs no sockets for its own requests
+        self._timeout, self._connect_timeout = timeout, connect_timeout or min(timeout, 10.0)
+        self._connect_retries, self._pool_size = connect_retries, pool_size
+        self._tls: dict[str, Any] = {
+            "cert_reqs": "CERT_NONE" if insecure else "CERT_REQUIRED",
+            "ca_certs": cafile,
+            "cert_file": certfile,
+            "key_file": keyfile,
+        }
 
-        self._failures: tuple[type[Exception], ...] = (urllib3.exceptions.HTTPError, OSError)
+    @property
+    def _failures(self) -> tuple[type[Exception], ...]:
+        return urllib3.exceptions.HTTPError, OSError
+
+    @cached_property
+    def _get_pool(self) -> Callable[[str], Any]:
+        """The function that returns the pool of an origin. An all-in-one process may never need one."""
         pools = urllib3.PoolManager(
             num_pools=_MAX_ORIGINS,
-            maxsize=pool_size,
-            timeout=urllib3.Timeout(connect=connect_timeout or min(timeout, 10.0), read=timeout),
+            maxsize=self._pool_size,
+            timeout=urllib3.Timeout(connect=self._connect_timeout, read=self._timeout),
             socket_options=[
                 *urllib3.connection.HTTPConnection.default_socket_options,
                 *tcp.list_keepalive_options(_PEER_TIMEOUT),
             ],
             retries=_get_retry_class()(
                 total=None,
-                connect=connect_retries,
+                connect=self._connect_retries,
                 read=1,
                 redirect=0,
                 status=0,
@@ -235,12 +249,9 @@ class SocketTransport:
                 raise_on_redirect=False,
                 raise_on_status=False,
             ),
-            cert_reqs="CERT_NONE" if insecure else "CERT_REQUIRED",
-            ca_certs=cafile,
-            cert_file=certfile,
-            key_file=keyfile,
+            **self._tls,
         )
-        self._get_pool = lru_cache(maxsize=_MAX_ORIGINS)(pools.connection_from_url)
+        return lru_cache(maxsize=_MAX_ORIGINS)(pools.connection_from_url)
 
     def _request(self, method: str, url: str, headers: Mapping[str, str], body: Body, *, preload: bool) -> Any:
         """Send a request through the pool of its origin. The pool manager would parse the URL several times."""

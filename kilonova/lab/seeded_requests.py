@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.core import clock, seeded_random
+from kilonova.core import clock, lazy_imports, seeded_random
 from kilonova.core.concurrency import run_token
-from kilonova.db.queries.workflows import workflow_progress
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.session_path import strip_session_prefix
+
+with lazy_imports.postpone():
+    from kilonova.db.queries.workflows import workflow_progress
 
 _STALL_TIMEOUT: Final = 1.0  # seconds without a step after which workflows count as delayed on purpose
 _MAX_WAIT: Final = 10.0  # seconds

@@ -9,12 +9,14 @@ from kilonova.bus import calls
 from kilonova.bus.calls import ConfigDrive, GetConfigDrive
 from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import instance_metadata
-from kilonova.core import json
+from kilonova.core import json, lazy_imports
 from kilonova.core.context import Context
-from kilonova.metadata import ec2, openstack
 from kilonova.metadata.server_data import LATEST, ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
+
+with lazy_imports.postpone():
+    from kilonova.compute.servers import instance_metadata
+    from kilonova.metadata import ec2, openstack
 
 
 def build_handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:

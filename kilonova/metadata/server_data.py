@@ -6,18 +6,23 @@ import logging
 import threading
 from collections.abc import Callable
 from dataclasses import field
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import agent_rpc, instance_metadata
-from kilonova.compute.servers.instance_metadata import GuestData
+from kilonova.core import lazy_imports
 from kilonova.core.concurrency import runtime
 from kilonova.core.context import service_context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.server import Server
 from kilonova.metadata.settings import MetadataSettings
+
+with lazy_imports.postpone():
+    from kilonova.compute.servers import agent_rpc, instance_metadata
+
+if TYPE_CHECKING:
+    from kilonova.compute.servers.instance_metadata import GuestData
 
 LATEST = "latest"
 LOG = logging.getLogger(__name__)

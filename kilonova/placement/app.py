@@ -18,7 +18,8 @@ from kilonova.placement.policy import make_policy
 from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
-OPS: tuple[PlacementOp, ...] = tuple(add_standard_headers(op) for op in collect_operations(api))
+_DECLARED = collect_operations(api, besides=("candidate_view",))  # which needs numpy
+OPS: tuple[PlacementOp, ...] = tuple(add_standard_headers(op) for op in _DECLARED)
 _SERVED = (*OPS, provider_batches.OP, build_openapi_op(OPS))
 
 

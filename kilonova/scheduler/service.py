@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kilonova.bus.calls import (
     ComputeEligibility,
@@ -27,7 +28,7 @@ from kilonova.bus.calls import (
 )
 from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import Databases
-from kilonova.core import clock, liveness
+from kilonova.core import clock, lazy_imports, liveness
 from kilonova.core.context import Context
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.eligibility import EligibilityMatrix, OmittedCounts
@@ -35,25 +36,31 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.move_plan import PlannedRebalance, PlanRebalance
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.scheduler import pipeline, pipeline_components
+from kilonova.scheduler import pipeline_components
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.decision_trace import RecentTraces, Trace, TraceSink, record_failure
-from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, simulation
-from kilonova.scheduler.explain.decision_report import build_decision
+from kilonova.scheduler.dry_run import eligibility
 from kilonova.scheduler.filters.other_servers_filter import list_hinted_servers
 from kilonova.scheduler.host_cache import HostCache
-from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
 from kilonova.scheduler.outages import add_outage
-from kilonova.scheduler.planner import rebalancing, sequence
-from kilonova.scheduler.planner.requests import PlanInputs
 from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
 from kilonova.scheduler.ranked_hosts_cache import HostListCache, IncrementalPlacementClient
 from kilonova.scheduler.request import GroupState, Request, group_of
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.topology import requested_hardware
+
+if TYPE_CHECKING:
+    from kilonova.scheduler.host_selector import Selections
+
+with lazy_imports.postpone():
+    from kilonova.scheduler import pipeline
+    from kilonova.scheduler.dry_run import capacity, filter_overrides, simulation
+    from kilonova.scheduler.explain.decision_report import build_decision
+    from kilonova.scheduler.planner import rebalancing, sequence
+    from kilonova.scheduler.planner.requests import PlanInputs
 
 LOG = logging.getLogger(__name__)
 

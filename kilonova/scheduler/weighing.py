@@ -11,10 +11,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from copy import copy
+from typing import TYPE_CHECKING, TypeAlias
 
-import numpy as np
-import numpy.typing as npt
-
+from kilonova.core import lazy_imports
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.scheduler.aggregate_values import aggregate_override
 from kilonova.scheduler.host_state import HostState
@@ -23,8 +22,14 @@ from kilonova.scheduler.plugins import Weigher
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings
 
-Floats = npt.NDArray[np.float64]
-Indices = npt.NDArray[np.intp]
+with lazy_imports.postpone():
+    import numpy as np
+
+if TYPE_CHECKING:
+    import numpy.typing as npt
+
+Floats: TypeAlias = "npt.NDArray[np.float64]"
+Indices: TypeAlias = "npt.NDArray[np.intp]"
 
 
 def normalise(raw: Floats, minimum: Floats, maximum: Floats) -> Floats:

@@ -16,10 +16,12 @@ from contextlib import suppress
 from typing import Annotated, Any, Final
 
 import msgspec
-from cryptography.fernet import Fernet, InvalidToken
 
-from kilonova.core import ids
+from kilonova.core import ids, lazy_imports
 from kilonova.core.errors import Forbidden, Unauthenticated
+
+with lazy_imports.postpone():
+    from cryptography import fernet
 
 _NAME: Final = "kilonova-session"
 _Token = Annotated[str, msgspec.Meta(pattern=r"\A[!-~]+\Z")]  # it is sent in headers
@@ -76,8 +78,8 @@ def read(environ: Mapping[str, Any]) -> Session:
     for pair in environ.get("HTTP_COOKIE", "").split(";"):
         name, _, value = pair.strip().partition("=")
         if name == _NAME:  # a server on another port can add cookies of this name, so each is tried
-            with suppress(ValueError, InvalidToken, msgspec.DecodeError):
-                return msgspec.json.decode(Fernet(get_key(environ)).decrypt(value), type=Session)
+            with suppress(ValueError, fernet.InvalidToken, msgspec.DecodeError):
+                return msgspec.json.decode(fernet.Fernet(get_key(environ)).decrypt(value), type=Session)
     raise SessionEnded
 
 
@@ -97,6 +99,6 @@ def build_header(environ: Mapping[str, Any], session: Session | None, key: str) 
 
     It names no path, so browsers use the directory of the request's URL, which includes the prefix of any proxy.
     """
-    value = Fernet(key).encrypt(msgspec.json.encode(session)).decode() if session else "; Max-Age=0"
+    value = fernet.Fernet(key).encrypt(msgspec.json.encode(session)).decode() if session else "; Max-Age=0"
     tls = environ.get("wsgi.url_scheme") == "https" or environ.get("HTTP_ORIGIN", "").startswith("https://")
     return "Set-Cookie", f"{_NAME}={value}; HttpOnly; SameSite=Strict{'; Secure' if tls else ''}"

@@ -10,7 +10,6 @@ from kilonova.bus.interface import Handler
 from kilonova.cells.cell_databases import API
 from kilonova.clients.fencing import Fencing, FencingFailed, FileFencing
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha.protection import is_resumed
 from kilonova.compute.notifications.server_changes import watch_servers
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.ha.monitor import HostMonitor
@@ -19,10 +18,9 @@ from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
 from kilonova.conductor.service import Conductor
-from kilonova.conductor.usage_audit import UsageAuditor
-from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import read_settings
+from kilonova.core import lazy_imports
 from kilonova.core.concurrency.periodic import PeriodicTasks
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.data_classes import dataclass
@@ -35,10 +33,25 @@ from kilonova.sql.engine import Database
 from kilonova.wiring.process_components import Part
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.action_recorder import ServerRecorder
-from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Workflow
 from kilonova.workflows.engine.timers import Timers
+
+with lazy_imports.postpone():
+    from kilonova.compute.ha.protection import is_resumed
+    from kilonova.conductor.usage_audit import UsageAuditor
+    from kilonova.conductor.volume_usage import VolumeUsagePoller
+    from kilonova.workflows import catalogue
+
+
+class _Catalogue:
+    """All workflows. Their modules are imported when it is iterated."""
+
+    def __iter__(self) -> Iterator[Workflow[Any, Any]]:
+        return iter(catalogue.WORKFLOWS)
+
+
+_ALL_WORKFLOWS = _Catalogue()
 
 
 @dataclass(frozen=True)
@@ -66,7 +79,7 @@ def create_conductor(
     *,
     all_in_one: bool = False,
     meters: Meters = OFF,
-    workflows: Iterable[Workflow[Any, Any]] = WORKFLOWS,
+    workflows: Iterable[Workflow[Any, Any]] = _ALL_WORKFLOWS,
     settings: EngineSettings | None = None,
     pool: Executor | None = None,
     timers: Timers | None = None,

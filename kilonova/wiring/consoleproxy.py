@@ -13,14 +13,17 @@ from kilonova.conf.groups.http_server import build_server_url
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import from_conf, restrict_tls
+from kilonova.core import lazy_imports
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.wiring.broker import build_broker_check
 from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.monitoring import Monitor, create_meters
 from kilonova.wiring.process_components import Cloud, Part, mount_apps
-from kilonova.wiring.readiness_reports import add_reports
-from kilonova.wiring.region_connections import open_local_cell, open_region
+
+with lazy_imports.postpone():
+    from kilonova.wiring.readiness_reports import add_reports
+    from kilonova.wiring.region_connections import open_local_cell, open_region
 
 ALL_IN_ONE_PATH = "/console"
 """The URL path of the console proxy in an all-in-one cloud."""

@@ -20,11 +20,12 @@ from kilonova.clients.images import HttpImages
 from kilonova.clients.rest import RestClient, Transport
 from kilonova.conf.all_in_one import DEFAULT_REGION, Secrets
 from kilonova.conf.groups.embedded import SERVICES
+from kilonova.core import lazy_imports
 from kilonova.core.data_classes import dataclass
 from kilonova.core.metrics import OFF, Meters
 from kilonova.embedded.external_events import AppWithEvents
-from kilonova.embedded.identity import app as identity
 from kilonova.embedded.identity.bootstrap import bootstrap as bootstrap_identity
+from kilonova.embedded.identity.bootstrap import make_identity
 from kilonova.embedded.identity.default_region import move_default_endpoints
 from kilonova.embedded.identity.in_process_auth import DirectAuth, DirectTokens
 from kilonova.embedded.identity.login_throttle import LoginThrottle
@@ -37,7 +38,6 @@ from kilonova.embedded.images.quotas import DEFAULTS as IMAGE_LIMITS
 from kilonova.embedded.network import app as network
 from kilonova.embedded.network import quotas as network_quotas
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
-from kilonova.embedded.network.load_balancer import app as load_balancer
 from kilonova.embedded.network.topology import bootstrap as bootstrap_network
 from kilonova.embedded.resource.project_limits import DEFAULT_CLASS, UNLIMITED
 from kilonova.embedded.volumes import app as volumes
@@ -50,9 +50,13 @@ from kilonova.http.router import Router
 from kilonova.http.transport import SocketTransport
 from kilonova.lab.calls import diff_and_replay_api
 from kilonova.sql.engine import Database
-from kilonova.wiring.process_components import Clients, ComputeCallbacks, WsgiApp, build_clients
+from kilonova.wiring.process_components import Clients, ComputeCallbacks, WsgiApp, build_clients, build_on_first_request
 from kilonova.wiring.service_users import ServiceUsers
 from kilonova.wiring.www_authenticate import get_auth_uri
+
+with lazy_imports.postpone():
+    from kilonova.embedded.identity import app as identity_app
+    from kilonova.embedded.network.load_balancer import app as load_balancer
 
 
 @dataclass(frozen=True)
@@ -65,6 +69,7 @@ class EmbeddedSettings:
 
     direct: issue and validate service tokens without HTTP.
     cheap_hashes: hash passwords with less work, for speed.
+    generated_passwords: those of `secrets` that are long and random, and so need no expensive hash.
     """
 
     base_url: str
@@ -85,6 +90,7 @@ class EmbeddedSettings:
     region: str = DEFAULT_REGION
     multiattach_type: bool = True
     cheap_hashes: bool = False
+    generated_passwords: frozenset[str] = field(default=frozenset(), repr=False)
     has_dataplane: bool = False
     """Whether a data plane implements the networks for QEMU guests (see `NetworkContext`)."""
     volume_dir: Path | None = None
@@ -119,12 +125,14 @@ class _EmbeddedIdentity:
     def __init__(self, settings: EmbeddedSettings, database: Database, conf: Any, transport: Transport) -> None:
         self._settings, self._conf, self._transport, self.url = settings, conf, transport, settings.identity_url
         secrets = settings.secrets
-        context = identity.make_identity(
+        context = make_identity(
             database,
             IdentitySettings(application_credentials=conf.application_credential.user_limit),
             LoginThrottle(conf.embedded.lockout_failure_attempts, conf.embedded.lockout_duration),
         )
-        self._context = replace(context, verifier=Verifier(cheap=settings.cheap_hashes))
+        self._context = replace(
+            context, verifier=Verifier(cheap=settings.cheap_hashes, generated=settings.generated_passwords)
+        )
         move_default_endpoints(database, settings.region)
         bootstrap_identity(
             self._context,
@@ -162,7 +170,7 @@ class _EmbeddedIdentity:
         return projects["admin"], projects["demo"]
 
     def create_apps(self) -> dict[str, WsgiApp]:
-        app = identity.make_app(self._context, self.url)
+        app = build_on_first_request(lambda: identity_app.make_app(self._context, self.url))
         options = middleware.load_settings(self._conf, meters=self._settings.meters)
         return {"identity": middleware.build_pipeline(app, service="identity", settings=options)}
 
@@ -237,7 +245,7 @@ class EmbeddedServices:
         if "network" in self.settings.services:
             net, bandwidth = self._create_network_app(clients, compute_url, admin, demo)
             apps["networking"] = self.build_middleware("network")(net)
-            balancers = load_balancer.make_app(net.api, self._identity.url)
+            balancers = build_on_first_request(lambda: load_balancer.make_app(net.api, self._identity.url))
             apps["load-balancer"] = self.build_middleware("load-balancer")(balancers)
             parts += [net, bandwidth.periodic]
         if "volumes" in self.settings.services:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -74,6 +75,7 @@ class Cloud:
     mounted: additional ASGI applications by path prefix.
     monitor: the component that reports its health and metrics, and the WSGI application of its monitoring port.
     reload: a callback that reloads the data that was read at start-up; None if unsupported.
+    preload: a callback that loads what the start has left to the first use.
     """
 
     def __init__(
@@ -86,6 +88,7 @@ class Cloud:
         self._started: list[Any] = []
         self.ready = False
         self.reload: Callable[[], None] | None = None
+        self.preload: Callable[[], None] = lambda: None
 
     @property
     def only_files(self) -> bool:
@@ -142,6 +145,21 @@ class DeferredApp:
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         assert self.app is not None
         return self.app(environ, start_response)
+
+
+def build_on_first_request(build: Callable[[], WsgiApp]) -> WsgiApp:
+    """Return a WSGI application that calls `build` for its first request, and again after a failure.
+
+    `build` must not read the operator's files, whose errors belong to the start.
+    """
+    lock, build_once = threading.Lock(), cache(build)
+
+    def app(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        with lock:
+            built = build_once()
+        return built(environ, start_response)
+
+    return app
 
 
 class ComputeCallbacks:

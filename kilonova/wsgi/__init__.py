@@ -2,3 +2,7 @@
 
 The environment variable KILONOVA_CONFIG names their configuration files.
 """
+
+from kilonova.core import lazy_imports
+
+lazy_imports.postpone_in_libraries()

@@ -23,7 +23,7 @@ from typing import Any, Final
 from kilonova.conf.config_files import add_location
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
-from kilonova.core import errors, garbage_collection, log, tracing
+from kilonova.core import errors, garbage_collection, lazy_imports, log, tracing
 from kilonova.core.concurrency import threads
 from kilonova.core.readiness import OK, Check, Readiness
 from kilonova.http import monitoring_paths
@@ -66,6 +66,7 @@ class LazyApplication:
         self._built: tuple[int, WsgiApp] | None = None
         self._port: tuple[int, MonitoringPort] | None = None
         self._start_up = Readiness(lambda: [Check("process", self._probe_start_up)])
+        lazy_imports.load_postponed()  # also in a master, whose later workers must not load a newer version
         if _is_in_worker():
             threads.start("load", self._try_to_load).join(_LOAD_TIMEOUT)
 
@@ -121,6 +122,7 @@ class LazyApplication:
         if isinstance(app, MonitoredApp):
             app.monitor.start()
             port.set_started(app.monitor)
+        lazy_imports.load_postponed()
         garbage_collection.tune()
         LOG.info("Process %s serves %s", os.getpid(), self._name)
         return app

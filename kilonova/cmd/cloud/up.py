@@ -58,6 +58,8 @@ if TYPE_CHECKING:
 _started = clock.monotonic()
 _FILE_LOGGERS = ("kilonova.conf.review", "kilonova.core.log", "kilonova.http.policy_files")
 _START_LOGGERS = ("kilonova.agent.provider_config", "kilonova.all_in_one.assembly")
+_PRELOAD_AFTER = 2.0
+"""Seconds in which the first requests load what they need. Then the rest is loaded, before an upgrade replaces it."""
 _MIN_OPEN_FILES = 256
 """An idle cloud has 80 open files, mostly databases. Client connections may use half of the limit."""
 
@@ -302,6 +304,8 @@ def _serve(
         lines[-1:-1] = _format_notices(notices, settings.config_files)
         print("\n".join(lines) + "\n", end="", flush=True)  # one write, so that `| head -1` does not end the cloud
         become_ready()
+        if not stopped.wait(_PRELOAD_AFTER):
+            cloud.preload()
         stopped.wait()
     finally:
         cloud.stop()
@@ -429,6 +433,7 @@ def _build_settings(
     secrets = state_dir.build_secrets(
         directory, admin_password=arguments.admin_password, cloud_exists="hosts" in stored
     )
+    chosen = {arguments.admin_password, *(directory.read("secrets.json") or {}).values()}
 
     def save_state() -> None:
         for name, document in (("secrets.json", asdict(secrets)), ("state.json", state)):
@@ -450,6 +455,7 @@ def _build_settings(
         apply_cloud_file=arguments.cloud_file is not None,
         twin=twin,
         lab=arguments.lab,
+        generated_passwords=frozenset(asdict(secrets).values()) - chosen,
     )
 
 

@@ -14,8 +14,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import state_dir
-from kilonova.core import errors, text_files
+from kilonova.core import errors, lazy_imports
 from kilonova.core.data_classes import dataclass
+
+with lazy_imports.postpone():
+    from kilonova.core import text_files
 
 if TYPE_CHECKING:
     from kilonova.http.transport import SocketTransport

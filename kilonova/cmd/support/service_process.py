@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kilonova.cmd.support.signals import SignalEvent
-from kilonova.core import errors, garbage_collection
+from kilonova.core import errors, garbage_collection, lazy_imports
 from kilonova.core.concurrency import threads
 
 if TYPE_CHECKING:
@@ -218,6 +218,7 @@ def _start(service: Cloud) -> Cloud:
 
 
 def _start_parts(service: Cloud) -> None:
+    lazy_imports.load_postponed()
     try:
         service.start()
     except OSError as error:

@@ -29,8 +29,11 @@ from typing import Any, BinaryIO, NoReturn
 
 from kilonova import __version__
 from kilonova.conf.all_in_one import NAMESPACE_DIR, Secrets
-from kilonova.core import clock, errors, ids
+from kilonova.core import clock, errors, lazy_imports
 from kilonova.core.data_classes import dataclass
+
+with lazy_imports.postpone():
+    from kilonova.core import ids
 
 FORMAT = 1
 """Increase this when older programs cannot use the directory any more."""

@@ -13,11 +13,11 @@ from typing import Final
 
 from kilonova.clients.fencing import FenceDevice, Fencing, FencingFailed
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha import modes, plan, transitions
+from kilonova.compute.ha import modes, transitions
 from kilonova.conductor.ha.failed_checks import WAITING
 from kilonova.conductor.ha.metrics import FENCE_ATTEMPTS
 from kilonova.conductor.ha.silence import Silence
-from kilonova.core import clock
+from kilonova.core import clock, lazy_imports
 from kilonova.core.context import service_context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
@@ -25,6 +25,9 @@ from kilonova.core.metrics import Meters
 from kilonova.db.queries import host_recoveries, takeover
 from kilonova.db.queries.host_recoveries import PENDING, Recovery
 from kilonova.sql.connection import Connection
+
+with lazy_imports.postpone():
+    from kilonova.compute.ha import plan
 
 RETURNED: Final = ("returned", "The host sends heartbeats again.")
 RECOVERED: Final = ("returned", "The fault of the host has ended.")

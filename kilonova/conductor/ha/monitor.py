@@ -14,19 +14,22 @@ from typing import Final
 
 from kilonova.clients.fencing import Fencing
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha import leftovers, modes, transitions
+from kilonova.compute.ha import modes, transitions
 from kilonova.conductor.ha import metrics
 from kilonova.conductor.ha.attempt import RECOVERED, RETURNED, SWITCHED_OFF, Attempt, Verdict
 from kilonova.conductor.ha.failed_checks import FailedChecks, has_responded
 from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.ha.silence import Silence
-from kilonova.core import clock, ids
+from kilonova.core import clock, ids, lazy_imports
 from kilonova.core.concurrency import runtime
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.metrics import OFF, Meters
 from kilonova.db.queries import host_recoveries, move_batches
 from kilonova.db.queries.host_recoveries import ENDED, EVACUATING, INCOMPLETE, OPEN, PENDING, Event, Heartbeat, Recovery
 from kilonova.sql.transient_errors import log_failure
+
+with lazy_imports.postpone():
+    from kilonova.compute.ha import leftovers
 
 LOG = logging.getLogger(__name__)
 

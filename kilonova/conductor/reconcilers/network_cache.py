@@ -12,8 +12,11 @@ from collections.abc import Sequence
 
 from kilonova.bus.calls import Event
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.network import network_info
+from kilonova.core import lazy_imports
 from kilonova.core.errors import KilonovaError
+
+with lazy_imports.postpone():
+    from kilonova.compute.servers.network import network_info
 
 LOG = logging.getLogger(__name__)
 

@@ -7,17 +7,18 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 import os_resource_classes
-import os_traits
 
-from kilonova.core import ids
+from kilonova.core import ids, lazy_imports
 from kilonova.core.errors import Invalid
 from kilonova.core.pci.pools import Pools
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.request_spec import ResourceGroup
 
+with lazy_imports.postpone():
+    import os_traits
+
 _NAMESPACE: Final = "d3c1a7f2-6a0e-5b57-8f0e-6e0b7b6d9a35"  # never change it: the providers' uuids derive from it
 _CLASSES: Final = frozenset(os_resource_classes.STANDARDS)
-_TRAITS: Final = frozenset(os_traits.get_traits())
 
 
 class AliasAmbiguous(Invalid):
@@ -44,7 +45,7 @@ def get_resource_class(settings: Mapping[str, str], vendor_id: str, product_id: 
 def parse_traits(settings: Mapping[str, str]) -> frozenset[str]:
     """Return the traits in the comma-separated `traits` of an alias or device spec."""
     names = (part.strip() for part in settings.get("traits", "").split(",") if part.strip())
-    return frozenset(name if name in _TRAITS else _to_custom(name.upper()) for name in names)
+    return frozenset(name if name in os_traits.get_traits() else _to_custom(name.upper()) for name in names)
 
 
 def _to_custom(name: str) -> str:

@@ -7,7 +7,6 @@ from typing import Any
 
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
-from kilonova.embedded.database_access import open_tables
 from kilonova.embedded.error_formats import IDENTITY
 from kilonova.embedded.identity import (
     access_rules,
@@ -26,15 +25,12 @@ from kilonova.embedded.identity import (
     users,
 )
 from kilonova.embedded.identity.listing import render_list
-from kilonova.embedded.identity.login_throttle import LoginThrottle
-from kilonova.embedded.identity.model import Identity, IdentitySettings, Op, Request, Token
+from kilonova.embedded.identity.model import Identity, Op, Request, Token
 from kilonova.embedded.identity.policy import ENVIRON_TOKEN, Policy, get_user_target
-from kilonova.embedded.identity.tables import metadata
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.http.app import App, HttpService
 from kilonova.http.operation import Response
 from kilonova.http.request_checks import BODY_FIRST, MediaTypeUnsupported, check_media_type
-from kilonova.sql.engine import Database
 
 _VERSION, _UPDATED = "v3.14", "2020-04-07T00:00:00Z"
 _MEDIA = [{"base": "application/json", "type": "application/vnd.openstack.identity-v3+json"}]
@@ -102,14 +98,6 @@ OPS: tuple[Op, ...] = (
 REFUSED = build_rejected_create_ops(NOT_SERVED, NotServed)
 
 Wsgi = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
-
-
-def make_identity(
-    database: Database, settings: IdentitySettings | None = None, throttle: LoginThrottle | None = None
-) -> Identity:
-    """Create the identity service's tables and return its context object. Call it once per process."""
-    open_tables(database, metadata, "identity")
-    return Identity(database, settings or IdentitySettings(), throttle=throttle or LoginThrottle())
 
 
 def make_app(identity: Identity, auth_uri: str = "") -> Wsgi:

@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kilonova.core import ids
-from kilonova.embedded.database_access import Row, Rows
+from kilonova.embedded.database_access import Row, Rows, open_tables
 from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.catalogue import INTERFACES
-from kilonova.embedded.identity.model import Identity, Revocation
+from kilonova.embedded.identity.login_throttle import LoginThrottle
+from kilonova.embedded.identity.model import Identity, IdentitySettings, Revocation
 from kilonova.embedded.identity.tables import (
     DEFAULT_DOMAIN,
     DEFAULT_ENDPOINTS,
@@ -27,9 +28,11 @@ from kilonova.embedded.identity.tables import (
     ROLES,
     SERVICES,
     USERS,
+    metadata,
 )
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
 
 DOMAIN = DEFAULT_DOMAIN
 ROLE_NAMES = ("admin", "manager", "member", "reader", "service")
@@ -64,6 +67,14 @@ CATALOGUE = (
     ("placement", "placement", "/placement"),
     ("scheduler", "scheduler", "/scheduler"),
 )
+
+
+def make_identity(
+    database: Database, settings: IdentitySettings | None = None, throttle: LoginThrottle | None = None
+) -> Identity:
+    """Create the identity service's tables and return its context object. Call it once per process."""
+    open_tables(database, metadata, "identity")
+    return Identity(database, settings or IdentitySettings(), throttle=throttle or LoginThrottle())
 
 
 def bootstrap(

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from oslo_utils.imageutils import format_inspector
-
+from kilonova.core import lazy_imports
 from kilonova.core.errors import KilonovaError
-from kilonova.disk_images import checks
 from kilonova.embedded.database_access import Row
+
+with lazy_imports.postpone():
+    from oslo_utils.imageutils import format_inspector
+
+    from kilonova.disk_images import checks
 
 _MAX_SIZE = 2**63 - 1
 

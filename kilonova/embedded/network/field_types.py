@@ -7,9 +7,7 @@ import json
 import re
 import unicodedata
 from collections.abc import Callable
-from typing import Any
-
-from oslo_utils import strutils
+from typing import Any, Final
 
 from kilonova.core import ids
 from kilonova.core.data_classes import dataclass
@@ -17,6 +15,11 @@ from kilonova.core.errors import Invalid
 from kilonova.http import fields, string_formats
 from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Raw, Schema, Str, Type, normalize_ip, nullable
 from kilonova.http.versions import Version
+
+_FLAG_WORDS: Final = {
+    **dict.fromkeys(("1", "t", "true", "on", "y", "yes"), True),
+    **dict.fromkeys(("0", "f", "false", "off", "n", "no"), False),
+}
 
 _MAX_PROFILE = 4095
 _MAC = re.compile(r"\A([0-9a-f]{2}[:-]){5}[0-9a-f]{2}\Z", re.IGNORECASE)
@@ -120,12 +123,20 @@ def _or_empty(word: str) -> Str:
     return Str(format=f"{word} or empty", pattern="^[^%]*$", null=True)
 
 
+def _parse_flag(value: object) -> bool:
+    """Parse a boolean as oslo.utils does, whose module takes 0.1 seconds to import. Raises ValueError."""
+    if (flag := _FLAG_WORDS.get(str(value).strip().lower())) is None:
+        words = ", ".join(map(repr, sorted(_FLAG_WORDS)))
+        raise ValueError(f"Unrecognized value '{value}', acceptable values are: {words}")
+    return flag
+
+
 TEXT = text()
 NAME = Str(max=255, format="network-name")
 PROJECT = Str(1, 255)
 FLAG = Converted(
     Raw({"type": ["boolean", "integer", "string"], "maxLength": 10}),
-    lambda value: strutils.bool_from_string(value, strict=True),
+    _parse_flag,
 )
 IP_VERSION = Converted(Enum(4, 6, "4", "6"), int)
 UUID = Converted(fields.UUID, ids.canonical_uuid)

@@ -20,7 +20,7 @@ from kilonova.http.server.settings import ServerSettings
 from kilonova.http.server.sockets import BACKLOG, listen, take_systemd_sockets
 
 if TYPE_CHECKING:
-    from uvicorn import Server
+    from uvicorn.server import Server
 
     from kilonova.http.server.asgi_gateway import Gateway
 
@@ -105,7 +105,8 @@ def _create_websocket_protocol(**kwargs: Any) -> Any:
 
 
 def _create_uvicorn_server(gateway: Gateway, settings: ServerSettings, *, websockets: bool) -> Server:
-    from uvicorn import Config, Server
+    from uvicorn.config import Config
+    from uvicorn.server import Server
 
     from kilonova.http.server.connections import Connection, ConnectionTable
 

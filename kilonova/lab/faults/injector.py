@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
@@ -37,10 +37,12 @@ class FaultInjector:
     Create it before the cloud's compute agent starts.
     """
 
-    def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:
+    def __init__(
+        self, api: ApiContext, agent: Agent, directory: AgentDirectory, list_operations: Callable[[], Operations]
+    ) -> None:
         self.active = ActiveFaults()
         self.fencing = LabFencing(self.active, self._power_off)
-        self._api, self._agent, self._operations = api, agent, operations
+        self._api, self._agent, self._list_operations = api, agent, list_operations
         self._silent = HostOutages(api, agent, directory)
         self._lock = threading.Lock()
         self._fenced = frozenset[str]()  # hung hosts that are off until their fault is removed
@@ -50,7 +52,7 @@ class FaultInjector:
         """Validate and inject a fault. Raises FaultInvalid, OperationUnknown or FaultLimitExceeded."""
         parameters = kind.get_defaults() | dict(given)
         if kind in (API_ERROR, API_DELAY):
-            parameters["service"] = find_service(self._operations, given.get("operation"), given.get("service"))
+            parameters["service"] = find_service(self._list_operations(), given.get("operation"), given.get("service"))
         if (parameters.get("service"), parameters.get("callers")) == ("identity", "services"):
             raise FaultInvalid(reason="no token could be checked any more, so nobody could remove it")
         resolvers = {"operation": normalize_operation, "host": self._require_host, "image": self._resolve_image_id}

@@ -12,19 +12,22 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from kilonova.core import clock, ids
+from kilonova.core import clock, ids, lazy_imports
 from kilonova.http.fields import Enum, Param, Query, Str
 from kilonova.http.operation import Op
 from kilonova.http.versions import Since
-from kilonova.placement.api import candidate_query, candidate_view, provider_filters
+from kilonova.placement.api import candidate_query, provider_filters
 from kilonova.placement.api.headers_and_schemas import DatedResponse
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.candidates import partial_snapshot, search
 from kilonova.placement.candidates.request import Candidates
 from kilonova.placement.candidates.request import Query as CandidatesQuery
 from kilonova.placement.metrics import CANDIDATES_FOUND, SEARCH, TRUNCATED
 from kilonova.placement.placement_context import PlacementSettings
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
+
+with lazy_imports.postpone():
+    from kilonova.placement.api import candidate_view
+    from kilonova.placement.candidates import partial_snapshot, search
 
 LOG = logging.getLogger(__name__)
 

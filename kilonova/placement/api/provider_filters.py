@@ -6,19 +6,23 @@ Resource, trait and aggregate filters are evaluated on the in-memory snapshot of
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import numpy as np
-
-from kilonova.core import ids
+from kilonova.core import ids, lazy_imports
 from kilonova.placement.api import parameters
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.candidates import row_filters
 from kilonova.placement.candidates.request import RequestGroup, Slot
-from kilonova.placement.candidates.snapshot import ProviderSnapshot
 from kilonova.placement.store import providers as store
 from kilonova.placement.store.providers import Provider
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
+
+with lazy_imports.postpone():
+    import numpy as np
+
+    from kilonova.placement.candidates import row_filters
+
+if TYPE_CHECKING:
+    from kilonova.placement.candidates.snapshot import ProviderSnapshot
 
 FLAGS = {
     "forbidden_traits": "1.22",

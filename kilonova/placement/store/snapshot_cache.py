@@ -17,23 +17,28 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from sqlalchemy.exc import SQLAlchemyError
 
-from kilonova.core import clock
+from kilonova.core import clock, lazy_imports
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import Metric
-from kilonova.placement.candidates import partial_snapshot, snapshot_update
-from kilonova.placement.candidates import snapshot as snapshots
-from kilonova.placement.candidates.snapshot import ProviderSnapshot
 from kilonova.placement.metrics import BEHIND, BYTES, DRIFTS, FAILURES, PROVIDERS, REFRESH, ROWS, SYNCED
-from kilonova.placement.store import change_log, name_tables, snapshot_queries
+from kilonova.placement.store import change_log, name_tables
 from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.name_tables import NameTables
 from kilonova.placement.store.transactions import LocalCommit, Writer
 from kilonova.sql.connection import Connection
+
+with lazy_imports.postpone():
+    from kilonova.placement.candidates import partial_snapshot, snapshot_update
+    from kilonova.placement.candidates import snapshot as snapshots
+    from kilonova.placement.store import snapshot_queries
+
+if TYPE_CHECKING:
+    from kilonova.placement.candidates.snapshot import ProviderSnapshot
 
 LOG = logging.getLogger(__name__)
 

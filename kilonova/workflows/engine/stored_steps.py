@@ -12,6 +12,7 @@ have other steps:
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -34,12 +35,19 @@ class UnknownSteps(Conflict):
 
 
 class Plans:
-    """The workflows that a conductor can run, by their present and former names."""
+    """The workflows that a conductor can run, by their present and former names.
+
+    workflows: iterated when one is first needed, possibly by several threads.
+    """
 
     def __init__(self, workflows: Iterable[AnyWorkflow]) -> None:
-        plans = [state_machine.flatten(workflow) for workflow in workflows]
-        self._complete = {name: plan for plan in plans for name in (plan.workflow.name, *plan.workflow.former_names)}
+        self._workflows = workflows
         self._shortened: dict[tuple[str, frozenset[str]], Plan] = {}
+
+    @cached_property
+    def _complete(self) -> dict[str, Plan]:
+        plans = [state_machine.flatten(workflow) for workflow in self._workflows]
+        return {name: plan for plan in plans for name in (plan.workflow.name, *plan.workflow.former_names)}
 
     def read(self, row: Row) -> tuple[Plan, Checkpoint]:
         """Return the steps that a journaled workflow has in this release, and its progress among them.

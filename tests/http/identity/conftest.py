@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.embedded.identity.app import make_app, make_identity
-from kilonova.embedded.identity.bootstrap import bootstrap
+from kilonova.embedded.identity.app import make_app
+from kilonova.embedded.identity.bootstrap import bootstrap, make_identity
 from kilonova.embedded.identity.model import Identity
 from kilonova.sql.engine import Database
 from tests.databases import create_sqlite

@@ -34,6 +34,8 @@ class Cloud:
         self.server = ThreadingHTTPServer((settings.host, settings.port), Health)
     def start(self):
         threading.Thread(target=self.server.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True).start()
+    def preload(self):
+        pass
     def stop(self):
         self.server.shutdown()
         self.where.write_text("cleanly")

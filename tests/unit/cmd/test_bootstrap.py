@@ -18,8 +18,8 @@ from openstack.config import loader
 from kilonova.cmd.main import main
 from kilonova.cmd.support import credentials
 from kilonova.core import ids
-from kilonova.embedded.identity.app import make_app, make_identity
-from kilonova.embedded.identity.bootstrap import bootstrap
+from kilonova.embedded.identity.app import make_app
+from kilonova.embedded.identity.bootstrap import bootstrap, make_identity
 from kilonova.embedded.identity.tables import ENDPOINTS, REGIONS, SERVICES
 from kilonova.http.server.server import HttpServer
 from kilonova.sql.engine import Database
