@@ -3,6 +3,8 @@
 import io
 import itertools
 from contextlib import contextmanager
+from http.client import HTTPConnection
+from types import SimpleNamespace
 from unittest import mock
 from urllib.request import HTTPHandler
 from urllib.response import addinfourl
@@ -31,8 +33,9 @@ def serve_app(app, settings=None, **options):
 
 @contextmanager
 def serve(transport, port):
-    """Pass the requests that urllib3 and urllib send to a port to this transport, during the block."""
+    """Pass the requests that urllib3, urllib and http.client send to a port to this transport, during the block."""
     other_urlopen, other_http_open = HTTPConnectionPool.urlopen, HTTPHandler.http_open
+    other_request = HTTPConnection.request
 
     def urlopen(pool, method, url, body=None, headers=None, **options):
         if pool.port != port:
@@ -50,7 +53,17 @@ def serve(transport, port):
         response.msg = ""
         return response
 
+    def request(connection, method, url, body=None, headers=None, **options):
+        if connection.port != port:
+            return other_request(connection, method, url, body, headers or {}, **options)
+        status, fields, data = transport.send(
+            method, f"http://{connection.host}:{port}{url}", dict(headers or {}), body.encode() if body else None
+        )
+        connection.getresponse = lambda: SimpleNamespace(status=status, getheaders=fields.items, read=lambda: data)
+        return None
+
     with (
+        mock.patch.object(HTTPConnection, "request", request),
         mock.patch.object(HTTPConnectionPool, "urlopen", urlopen),
         mock.patch.object(HTTPHandler, "http_open", http_open),
     ):

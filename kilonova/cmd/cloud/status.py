@@ -13,18 +13,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from kilonova.cmd.support import (
-    api_clients,
-    cloud_problems,
-    deployment_status,
-    pending_findings,
-    qemu_guests,
-    state_dir,
-    table_output,
-)
+from kilonova.cmd.support import api_clients, cloud_problems, qemu_guests, state_dir, table_output
 from kilonova.cmd.support.cloud_process import CloudProcess, read_state
+from kilonova.core import lazy_imports
 from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.core.escaping import to_printable
+
+with lazy_imports.postpone():
+    from kilonova.cmd.support import deployment_status, pending_findings
 
 _LISTS = ("forwards", "problems")
 _EXIT_PROBLEMS = 4

@@ -6,10 +6,12 @@ import argparse
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.cmd.support import api_clients, lab_api
-from kilonova.core.errors import KilonovaError
+from kilonova.cmd.support import api_clients
+from kilonova.cmd.support.admin_session import AdminSession
+from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.core.humanize import format_list, to_natural_key
 
+_SERVICES: Final = "/os-services?binary=nova-compute"
 _SERVER_LIMIT: Final = 100
 _ERROR_LIMIT: Final = 3
 
@@ -17,19 +19,21 @@ _ERROR_LIMIT: Final = 3
 def list_compute_services(arguments: argparse.Namespace) -> list[dict[str, Any]]:
     """Return the compute services of the selected cloud, sorted by host. Raises the errors of `api_clients.call`."""
     compute = api_clients.create_compute_client(arguments)
-    services = api_clients.call(compute, "GET", "/os-services?binary=nova-compute")["services"]
+    return _sort_by_host(api_clients.call(compute, "GET", _SERVICES)["services"])
+
+
+def _sort_by_host(services: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(services, key=lambda service: to_natural_key(service["host"]))
 
 
 def find(path: Path) -> dict[str, Any]:
     """Return the problems of the cloud in a state directory by kind, or under `unknown` why they cannot be read."""
-    arguments = argparse.Namespace(state_dir=path, os_cloud=None, region=None)
     try:
-        services = list_compute_services(arguments)
-        query = f"/servers?all_tenants=1&status=ERROR&limit={_SERVER_LIMIT}"
-        failed = api_clients.call(api_clients.create_compute_client(arguments), "GET", query)["servers"]
-        status = api_clients.call(api_clients.create_scheduler_client(arguments), "GET", "/status")["status"]
-        faults = _list_faults(arguments)
+        cloud = AdminSession(path)
+        services = _sort_by_host(cloud.get("compute", f"/v2.1{_SERVICES}")["services"])
+        failed = cloud.get("compute", f"/v2.1/servers?all_tenants=1&status=ERROR&limit={_SERVER_LIMIT}")["servers"]
+        status = cloud.get("scheduler", "/status")["status"]
+        faults = _list_faults(cloud)
     except KilonovaError as error:
         return {"unknown": error.text}
     return {
@@ -41,10 +45,10 @@ def find(path: Path) -> dict[str, Any]:
     }
 
 
-def _list_faults(arguments: argparse.Namespace) -> list[dict[str, Any]]:
+def _list_faults(cloud: AdminSession) -> list[dict[str, Any]]:
     try:
-        return list(lab_api.call(arguments, "GET", "/faults")["faults"])
-    except lab_api.LabNotFound:
+        return list(cloud.get("lab", "/faults")["faults"])
+    except NotFound:  # the cloud has no lab
         return []
 
 

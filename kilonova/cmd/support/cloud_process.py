@@ -5,15 +5,16 @@ HTTP requests to the process ignore proxy variables.
 
 from __future__ import annotations
 
+import http.client
 import json
 import os
 import signal
 import ssl
-import urllib.request
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import field
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from kilonova.cmd.support import state_dir
 from kilonova.core import clock
@@ -50,19 +51,26 @@ def read_state(path: Path) -> CloudProcess:
 
 def read_health(url: str, *, timeout: float = 5) -> dict[str, Any] | None:
     """Return the JSON object from `/healthz`: `{}` if the body is not one, None if the request fails."""
-    unverified = ssl.create_default_context()  # no certificate check, because the request contains no secret
-    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
-    opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=unverified)
-    )
     try:
-        with opener.open(f"{url}/healthz", timeout=timeout) as response:
+        with closing(_connect(url, timeout)) as connection:
+            connection.request("GET", f"{urlsplit(url).path}/healthz")
+            response = connection.getresponse()
+            if response.status >= 300:
+                return None
             document = json.loads(response.read() or b"{}")
-    except OSError:  # refused, timed out, or an error status
+    except (OSError, http.client.HTTPException):
         return None
     except ValueError:
         return {}
     return document if isinstance(document, dict) else {}
+
+
+def _connect(url: str, timeout: float) -> http.client.HTTPConnection:
+    if not url.startswith("https:"):
+        return http.client.HTTPConnection(urlsplit(url).netloc, timeout=timeout)
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # no certificate check, because the request contains no secret
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    return http.client.HTTPSConnection(urlsplit(url).netloc, timeout=timeout, context=unverified)
 
 
 def stop(path: Path, pid: int, *, timeout: float) -> bool:
@@ -73,5 +81,5 @@ def stop(path: Path, pid: int, *, timeout: float) -> bool:
     while state_dir.read_process_info(path) is not None:
         if clock.monotonic() > deadline:
             return False
-        clock.sleep(0.05)
+        clock.sleep(0.01)
     return True

@@ -29,6 +29,12 @@ def test_status_waits_for_a_recovery_to_begin(call):
     assert main(["ha", "status", "h", "--wait", "-f", "json"]) == 0
 
 
-def test_an_error_that_workflows_retry_is_a_problem(call, tmp_path):
-    call.return_value = {"services": [], "servers": [], "faults": [], "status": {"workflows": [{"error": "Down."}]}}
+def test_an_error_that_workflows_retry_is_a_problem(monkeypatch, tmp_path):
+    monkeypatch.setattr(cloud_problems, "AdminSession", session := Mock())
+    session().get.return_value = {
+        "services": [],
+        "servers": [],
+        "faults": [],
+        "status": {"workflows": [{"error": "Down."}]},
+    }
     assert cloud_problems.to_rows(cloud_problems.find(tmp_path)) == [("retrying", "Down.")]
