@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from kilonova.core import lazy_imports
 from kilonova.core.errors import Invalid, KilonovaError, Unsupported
 
-with lazy_imports.postpone():
-    from cryptography import fernet
+if TYPE_CHECKING:
+    from cryptography.fernet import Fernet
 
 
 class KeyUnusable(Invalid):
@@ -50,37 +50,39 @@ class PasswordCipher:
     """
 
     def __init__(self, keys: Sequence[str] = ()) -> None:
-        self._keys = [_parse_key(key, number) for number, key in enumerate(keys, 1)]
+        self._ciphers = [_make_cipher(key, number) for number, key in enumerate(keys, 1)]
 
     def __bool__(self) -> bool:
-        return bool(self._keys)
+        return bool(self._ciphers)
 
     def seal(self, password: str) -> str:
         """Encrypt a password. Raises PasswordsUnsupported."""
-        if not self._keys:
+        if not self._ciphers:
             raise PasswordsUnsupported
-        return fernet.Fernet(self._keys[0]).encrypt(password.encode()).decode()
+        return self._ciphers[0].encrypt(password.encode()).decode()
 
     def seal_token(self, token: str | None) -> str | None:
         """Encrypt a user's token. Returns None if there is no token or no key."""
-        return self.seal(token) if token and self._keys else None
+        return self.seal(token) if token and self._ciphers else None
 
     def open(self, sealed: str) -> str:
         """Decrypt a password. Raises PasswordUnreadable."""
-        for key in self._keys:
+        for cipher in self._ciphers:
+            from cryptography.fernet import InvalidToken
+
             try:
-                return fernet.Fernet(key).decrypt(sealed).decode()
-            except fernet.InvalidToken:
+                return cipher.decrypt(sealed).decode()
+            except InvalidToken:
                 continue
         raise PasswordUnreadable
 
 
-def _parse_key(key: str, number: int) -> bytes:
-    """Convert a key in either base64 alphabet to the one that Fernet accepts. Raises KeyUnusable."""
+def _make_cipher(key: str, number: int) -> Fernet:
+    """Create the cipher for a key in either base64 alphabet. Raises KeyUnusable."""
+    from cryptography.fernet import Fernet  # imported at start-up, but only by the processes that use keys
+
     try:
         secret = base64.b64decode(key.replace("-", "+").replace("_", "/"))
+        return Fernet(base64.urlsafe_b64encode(secret))  # from cryptography 51 on, it accepts only this alphabet
     except ValueError:
-        secret = b""
-    if len(secret) != 32:
-        raise KeyUnusable(number=number)
-    return base64.urlsafe_b64encode(secret)
+        raise KeyUnusable(number=number) from None

@@ -36,6 +36,7 @@ if sys.argv[1] == "up":
     up._PRELOAD_AFTER = 3600
 script()
 """
+UP = {"cryptography", "msgspec", "oslo_config", "oslo_policy", "sqlalchemy", "uvicorn", "yaml"}
 SERVICE = "kilonova.cmd.support.service_process, kilonova.conf.review"
 
 
@@ -51,7 +52,7 @@ def test_up_and_status(tmp_path):
     command = [sys.executable, "-c", COMMAND]
     for _start in ("first", "second"):
         with up(tmp_path / "state", *NETWORKS, command=command) as cloud:
-            check(cloud.said(), 820, {"msgspec", "oslo_config", "oslo_policy", "sqlalchemy", "uvicorn", "yaml"})
+            check(cloud.said(), 840, UP)
             words = ["status", "--state-dir", cloud.state_dir]
             status = subprocess.run([*command, *words], capture_output=True, text=True, check=True)
     assert status.stdout.endswith("problems     none\n")
