@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -65,7 +66,7 @@ def measure_start(environment: Mapping[str, str]) -> Round:
             boot_first_server(started.login)
             figures = {"first": started.ready_s, "active": time.perf_counter() - started.started_at}
             cloud.wait_until_idle(log_in("Kilonova", started.login, [started.pid]))
-            figures["status"] = time_status(Path(name), environment)
+            figures["status"] = statistics.median(time_status(Path(name), environment) for _ in range(3))
         with process.run_cloud(Path(name), HOSTS, environment=environment) as started:
             return figures | {"restart": started.ready_s}
 
