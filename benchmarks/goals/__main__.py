@@ -15,8 +15,14 @@ from benchmarks import servers
 from benchmarks.goals.all_in_one import compare_with_itself
 from benchmarks.goals.beside_nova import DRIVERS, compare_with_nova
 from benchmarks.goals.real_guests import compare_guests
+from benchmarks.goals.release import compare_with_release
 
-PARTS = {"nova": compare_with_nova, "guests": compare_guests, "itself": compare_with_itself}
+PARTS = {
+    "nova": compare_with_nova,
+    "guests": compare_guests,
+    "itself": compare_with_itself,
+    "release": compare_with_release,
+}
 _BUSY_CORES = 0.2
 
 

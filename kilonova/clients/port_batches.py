@@ -10,12 +10,13 @@ import threading
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from kilonova.clients.network import Network
 from kilonova.clients.rest import Doc
 from kilonova.core.concurrency import run_token
+from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound, OverQuota
 
 MAX_SERVERS: Final = 4

@@ -41,7 +41,7 @@ class ApiContext:
     passwords: encrypts the administrator passwords of new servers.
 
     journals: names of the databases whose workflows this process runs; None for all.
-    call_all: makes calls to other services that do not depend on each other.
+    call_all: makes calls to other services that do not depend on each other. Only one may use the workflow's run.
     """
 
     cells: Cells

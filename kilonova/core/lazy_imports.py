@@ -26,7 +26,6 @@ _JSONUTILS: Final = "oslo_serialization.jsonutils"
 _STRUTILS: Final = "oslo_utils.strutils"  # compiles 300 regular expressions
 RARELY_USED: Final[dict[str, tuple[str, ...]]] = {
     "keystonemiddleware.auth_token._cache": ("keystonemiddleware.auth_token._memcache_crypt",),
-    "oslo_config.types": ("netaddr", "rfc3986"),
     "oslo_log.formatters": ("dateutil.tz", _JSONUTILS),
     "oslo_policy.policy": ("yaml", _JSONUTILS, _STRUTILS),
     "oslo_utils.imageutils.qemu": (_STRUTILS,),

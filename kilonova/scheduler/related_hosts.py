@@ -11,8 +11,8 @@ of the cloud, except that the weighers choose among fewer:
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 
+from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.db.queries.host_states import HostRow
 from kilonova.scheduler.filters.other_servers_filter import DIFFERENT_HOST_HINT, SAME_HOST_HINT

@@ -36,7 +36,7 @@ if sys.argv[1] == "up":
     up._PRELOAD_AFTER = 3600
 script()
 """
-UP = {"cryptography", "msgspec", "oslo_config", "oslo_policy", "sqlalchemy", "uvicorn", "yaml"}
+UP = {"cryptography", "msgspec", "netaddr", "oslo_config", "oslo_policy", "rfc3986", "sqlalchemy", "uvicorn", "yaml"}
 SERVICE = "kilonova.cmd.support.service_process, kilonova.conf.review"
 
 
