@@ -228,7 +228,6 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         multiattach_type=file is None or file.declared.multiattach_type,
         region=settings.region,
         cheap_hashes=settings.temporary,
-        generated_passwords=settings.generated_passwords,
     )
 
 

@@ -83,7 +83,6 @@ class AllInOneSettings:
 
     secrets: passwords for users that do not exist yet; with `reset_admin`, the existing user admin gets the new
         password too.
-    generated_passwords: those of `secrets` that this start has generated.
     checked: a callback, run after the start-up checks have passed and before anything is changed.
 
     seed: makes ids and random choices repeatable.
@@ -114,7 +113,6 @@ class AllInOneSettings:
     apply_cloud_file: bool = False
     twin: Twin | None = None
     lab: bool = False
-    generated_passwords: frozenset[str] = field(default=frozenset(), repr=False)
 
     @property
     def project(self) -> str:

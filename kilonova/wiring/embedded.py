@@ -69,7 +69,6 @@ class EmbeddedSettings:
 
     direct: issue and validate service tokens without HTTP.
     cheap_hashes: hash passwords with less work, for speed.
-    generated_passwords: those of `secrets` that are long and random, and so need no expensive hash.
     """
 
     base_url: str
@@ -90,7 +89,6 @@ class EmbeddedSettings:
     region: str = DEFAULT_REGION
     multiattach_type: bool = True
     cheap_hashes: bool = False
-    generated_passwords: frozenset[str] = field(default=frozenset(), repr=False)
     has_dataplane: bool = False
     """Whether a data plane implements the networks for QEMU guests (see `NetworkContext`)."""
     volume_dir: Path | None = None
@@ -130,9 +128,7 @@ class _EmbeddedIdentity:
             IdentitySettings(application_credentials=conf.application_credential.user_limit),
             LoginThrottle(conf.embedded.lockout_failure_attempts, conf.embedded.lockout_duration),
         )
-        self._context = replace(
-            context, verifier=Verifier(cheap=settings.cheap_hashes, generated=settings.generated_passwords)
-        )
+        self._context = replace(context, verifier=Verifier(cheap=settings.cheap_hashes))
         move_default_endpoints(database, settings.region)
         bootstrap_identity(
             self._context,

@@ -433,7 +433,6 @@ def _build_settings(
     secrets = state_dir.build_secrets(
         directory, admin_password=arguments.admin_password, cloud_exists="hosts" in stored
     )
-    chosen = {arguments.admin_password, *(directory.read("secrets.json") or {}).values()}
 
     def save_state() -> None:
         for name, document in (("secrets.json", asdict(secrets)), ("state.json", state)):
@@ -455,7 +454,6 @@ def _build_settings(
         apply_cloud_file=arguments.cloud_file is not None,
         twin=twin,
         lab=arguments.lab,
-        generated_passwords=frozenset(asdict(secrets).values()) - chosen,
     )
 
 

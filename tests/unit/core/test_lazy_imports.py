@@ -92,10 +92,10 @@ def test_libraries_import_their_rarely_used_modules_when_they_need_them():
 import sys
 from kilonova.core import lazy_imports
 lazy_imports.postpone_in_libraries()
-from oslo_config import types
-assert "netaddr" not in sys.modules
-assert types.IPAddress()("::1") == "::1"
-assert "netaddr" in sys.modules
+from oslo_policy import policy
+assert "yaml" not in sys.modules
+assert policy.parse_file_contents("rule: role:admin") == {"rule": "role:admin"}
+assert "yaml" in sys.modules
 """
     subprocess.run([sys.executable, "-c", program], check=True)
 
