@@ -41,6 +41,7 @@ def compare_guests(directory: Path, args: argparse.Namespace, _foreign: list[flo
         "KILONOVA_TEST_VARIANT": "takeover",
         "KILONOVA_TEST_OPENSTACK": str(directory / "hosts"),
     }
+    directory.chmod(0o711)  # for the user that runs QEMU
     result = directory / "guests.json"
     command = [CLOUD, "run", sys.executable, "-m", __name__, str(args.rounds), result]
     subprocess.run(command, env=environment, stdout=sys.stderr, check=True)
