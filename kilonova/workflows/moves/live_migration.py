@@ -116,7 +116,8 @@ def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
     Raises VifsNotPlugged if the events do not arrive.
     """
-    live_migration_connections.announce(api, run)
+    if vif_plugging.DOWN_NOTE not in run.notes and (down := live_migration_connections.announce(api, run)):
+        run.note(vif_plugging.DOWN_NOTE, down)
     wait = vif_plugging.wait_until_plugged(live_migration_connections.get_awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 

@@ -49,15 +49,18 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     return Done(MoveState(vifs=vifs, devices=devices))
 
 
-def announce(api: ApiContext, run: MoveRun) -> None:
-    """Set `migrating_to` to the destination host in the binding profile of each port that lacks this key.
+def announce(api: ApiContext, run: MoveRun) -> list[str]:
+    """Set `migrating_to` in the binding profile of each port that lacks this key. Returns the ports that are now down.
 
     For OVN ports, this waits until the hypervisors' pre-migration checks have passed. The reason is that Neutron shows
     an OVN port as DOWN if a rollback removes the key again.
     """
+    down = []
     for port in api.network.list_ports(id=[vif["id"] for vif in run.state.vifs], device_id=run.subject):
         with suppress(PortNotFound):
-            port_binding.announce_migration(api, port, get_destination_host(run) or "")
+            if not port_binding.is_ready(port_binding.announce_migration(api, port, get_destination_host(run) or "")):
+                down.append(port["id"])
+    return down
 
 
 def get_awaited_vifs(run: MoveRun) -> list[Vif]:

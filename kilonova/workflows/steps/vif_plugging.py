@@ -15,6 +15,13 @@ LOG = logging.getLogger(__name__)
 
 POLL_S: Final = 30.0  # interval for asking the network service, in case an event was lost
 
+DOWN_NOTE: Final = "ports_down"
+"""Key of a note with ports that the step has just updated, and then seen down. They are polled at first, because
+Neutron has reported the update, and holds further events back for `send_events_interval`."""
+
+_SEND_EVENTS_INTERVAL_S: Final = 2.0  # Neutron's default
+_EARLY_POLL_S: Final = 0.4
+
 
 class VifsNotPlugged(KilonovaError):
     """The network service did not report in time that the interfaces are plugged, or reported a failure."""
@@ -50,17 +57,19 @@ def wait_until_plugged(
         plugged = run.notes.get("plugged", ())
         missing = [port for port in awaited if port not in plugged and run.event("network-vif-plugged", port) is None]
         remaining = api.settings.vif_plugging_timeout - run.elapsed
-        if missing and (run.expired or run.epoch > 1):
+        held_back = set(missing) <= set(run.notes.get(DOWN_NOTE, ()))
+        if missing and (run.expired or run.epoch > 1 or held_back):
             active = [port["id"] for port in api.network.list_ports(device_id=run.subject) if is_ready(port)]
-            if run.epoch == 1 and (unreported := [port for port in missing if port in active]):
+            if run.epoch == 1 and not held_back and (unreported := [port for port in missing if port in active]):
                 LOG.warning(
                     "Port %s is active without network-vif-plugged. Check [nova] in neutron.conf.", unreported[0]
                 )
             missing = [port for port in missing if port not in active]
-            if active != plugged:
+            if active != list(plugged):
                 run.note("plugged", active)
         if missing and remaining > 0 and not failed:
-            return Parked([("network-vif-plugged", port) for port in missing], min(remaining, POLL_S))
+            pause = _EARLY_POLL_S if held_back and run.elapsed < _SEND_EVENTS_INTERVAL_S else POLL_S
+            return Parked([("network-vif-plugged", port) for port in missing], min(remaining, pause))
         if missing or failed:
             error = VifsNotPlugged(ports=", ".join(failed or missing), seconds=api.settings.vif_plugging_timeout)
             if api.settings.vif_plugging_is_fatal:

@@ -10,7 +10,7 @@ from kilonova.bus.live_migration import Plan
 from kilonova.compute import services
 from kilonova.compute.servers import external_events, lock_and_reset
 from kilonova.compute.servers.lookup import find
-from kilonova.core import ids, states
+from kilonova.core import clock, ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.hosts import COMPUTE
@@ -177,6 +177,32 @@ def test_the_guest_is_sent_when_the_network_service_has_prepared_its_port_on_the
     cloud.hold_events = False
     cloud.work()
     assert status(cloud, server) != "preparing"
+    assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
+
+
+@pytest.mark.parametrize(("down_for", "sent_after", "polls"), [(0, 0, 1), (1, 1.2, 4), (5, 32, 7)])
+def test_a_port_that_the_announcement_takes_down_is_polled_while_neutron_holds_its_event_back(
+    cloud: Cloud, server: str, monkeypatch: pytest.MonkeyPatch, caplog, down_for, sent_after, polls
+) -> None:
+    monkeypatch.setitem(_SIMULATED, "vif_details", {"bound_drivers": {"0": "ovn"}})
+    network, started, listed = cloud.api.network, clock.monotonic(), []
+    update_port, list_ports = network.update_port, network.list_ports
+
+    def list_with_status(**filters):
+        listed.append(filters)
+        is_down = clock.monotonic() - started < down_for
+        return [port | {"status": "DOWN" if is_down else "ACTIVE"} for port in list_ports(**filters)]
+
+    monkeypatch.setattr(network, "update_port", lambda *args: update_port(*args) | {"status": "DOWN"})
+    monkeypatch.setattr(network, "list_ports", list_with_status)
+    cloud.hold_events = True
+    migrate_live(cloud, server, OTHER)
+    cloud.run(until=lambda: status(cloud, server) == "completed")
+    assert clock.monotonic() - started == pytest.approx(sent_after, abs=0.5)
+    assert len(listed) == 4 + polls
+    assert "neutron.conf" not in caplog.text
+    monkeypatch.undo()
+    cloud.hold_events = False
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
 
 

@@ -146,11 +146,12 @@ def _delete_inactive_bindings(api: ApiContext, port: dict[str, Any]) -> None:
                 api.network.delete_binding(port["id"], binding["host"])
 
 
-def announce_migration(api: ApiContext, port: dict[str, Any], destination: str) -> None:
-    """Set `migrating_to` in a port's binding profile; `move` clears it. Raises PortNotFound."""
+def announce_migration(api: ApiContext, port: dict[str, Any], destination: str) -> dict[str, Any]:
+    """Set `migrating_to` in a port's binding profile, and return the port; `move` clears it. Raises PortNotFound."""
     profile = port.get("binding:profile") or {}
-    if profile.get(MIGRATING_TO) != destination:
-        api.network.update_port(port["id"], {"binding:profile": profile | {MIGRATING_TO: destination}})
+    if profile.get(MIGRATING_TO) == destination:
+        return port
+    return api.network.update_port(port["id"], {"binding:profile": profile | {MIGRATING_TO: destination}})
 
 
 def sync_bindings(api: ApiContext, server: Server, port: str) -> None:
