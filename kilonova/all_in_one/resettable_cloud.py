@@ -41,10 +41,10 @@ from kilonova.wiring.monitoring import Monitor
 from kilonova.wiring.process_components import send_error
 
 with lazy_imports.postpone():
+    from kilonova.all_in_one.cloud_file.applier import Applier
     from kilonova.lab.seeded_requests import SeededRequestMiddleware
 
 if TYPE_CHECKING:
-    from kilonova.all_in_one.cloud_file.applier import Applier
     from kilonova.all_in_one.qemu_guests import QemuHosts
 
 LOG = logging.getLogger(__name__)
@@ -307,8 +307,6 @@ class ReplaceableCloud:
         """Check the cloud file against the cloud and return its applier, if the start has to apply it."""
         if self._settings.cloud_file is None:
             return None
-        from kilonova.all_in_one.cloud_file.applier import Applier
-
         applier = Applier(self._settings.cloud_file, assembly, self._settings)
         if self._unfinished is not None and self._unfinished.snapshot is not None:
             applier.adopt()

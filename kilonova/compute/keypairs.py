@@ -10,12 +10,16 @@ from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.notifications import resources
 from kilonova.compute.pagination import MarkerNotFound
+from kilonova.core import lazy_imports
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound, OverQuota
 from kilonova.db.queries import keypairs
 from kilonova.db.queries import quotas as quota_rows
 from kilonova.sql.connection import Connection
 from kilonova.sql.upsert import is_duplicate
+
+with lazy_imports.postpone():
+    from kilonova.compute import keypair_generation
 
 
 class KeypairUnusable(Invalid):
@@ -182,7 +186,5 @@ def _compute_certificate_fingerprint(public_key: str) -> str:
 
 
 def _generate_pair(kind: str, user_id: str) -> tuple[str, str, str]:
-    from kilonova.compute import keypair_generation
-
     pair = keypair_generation.generate_x509_pair(user_id) if kind == "x509" else keypair_generation.generate_ssh_pair()
     return pair[0], pair[1], compute_fingerprint(kind, pair[1])

@@ -6,12 +6,15 @@ from typing import Any, Final
 
 from kilonova.conf.all_in_one import DEFAULT_HOSTS, MAX_SEED
 from kilonova.conf.clouds_yaml import build_client_entries
-from kilonova.core import clock
+from kilonova.core import clock, lazy_imports
 from kilonova.core.errors import Conflict
 from kilonova.http.fields import AnyOf, Arr, Field, Int, Null, Obj, Raw, Str, wrap
 from kilonova.http.operation import Op
 from kilonova.lab.lab_context import LabRequest
 from kilonova.lab.reset_and_snapshot_protocols import CloudManager, LabCloud
+
+with lazy_imports.postpone():
+    from kilonova.conf import cloud_file
 
 _MAX_HOSTS: Final = 1000
 
@@ -24,8 +27,6 @@ def create(req: LabRequest) -> dict[str, Any]:
     options = (req.body or {}).get("cloud", {})
     hosts, file = options.get("hosts", DEFAULT_HOSTS), None
     if "cloud_file" in options:
-        from kilonova.conf import cloud_file
-
         file = cloud_file.parse(**options["cloud_file"])
         hosts = file.count_hosts(options.get("hosts"), DEFAULT_HOSTS)
         if hosts > _MAX_HOSTS:

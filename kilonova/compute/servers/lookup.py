@@ -14,7 +14,7 @@ from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.core.server import BlockDevice, Server, ServerExtra
-from kilonova.db.queries import build_requests, servers
+from kilonova.db.queries import block_devices, build_requests, servers
 
 
 class ServerNotFound(NotFound):
@@ -122,6 +122,4 @@ def list_block_devices(api: ApiContext, found: FoundServer) -> list[BlockDevice]
     if found.request is not None:
         return found.request.devices
     assert found.cell is not None
-    from kilonova.db.queries import block_devices
-
     return block_devices.list_for_server(api.cells.database(found.cell), found.server.uuid)

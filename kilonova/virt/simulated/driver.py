@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import astuple, replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -20,7 +20,7 @@ from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version
 from kilonova.bus.live_migration import DriverData, Phase, Plan, Progress
-from kilonova.core import clock, ids, states
+from kilonova.core import clock, ids, lazy_imports, states
 from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import TryAgain
@@ -58,8 +58,8 @@ from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.virt.simulated.shell import Shell
 from kilonova.virt.simulated.store import Guest, GuestStore, Incident
 
-if TYPE_CHECKING:
-    from kilonova.virt.simulated.refusals import Refusals
+with lazy_imports.postpone():
+    from kilonova.virt.simulated.refusals import Refusals  # imports modules of the libvirt driver
 
 LOG = logging.getLogger(__name__)
 
@@ -114,8 +114,6 @@ class SimulatedDriver:
 
     @cached_property
     def _refusals(self) -> Refusals:
-        from kilonova.virt.simulated.refusals import Refusals  # a cloud starts without the libvirt driver's modules
-
         return Refusals(self._sources, assume_agent=self._settings.assume_guest_agent)
 
     def capabilities(self) -> frozenset[str]:

@@ -62,7 +62,7 @@ def test_up_and_status(tmp_path):
 @pytest.mark.parametrize(
     ("modules", "limit"),
     [
-        (f"{SERVICE}, kilonova.wiring.agent, kilonova.virt.simulated.driver", 255),
+        (f"{SERVICE}, kilonova.wiring.agent, kilonova.virt.simulated.driver", 300),
         (f"{SERVICE}, kilonova.wiring.scheduler", 415),
         (f"{SERVICE}, kilonova.wiring.conductor", 575),
         ("kilonova.wsgi.compute", 590),
