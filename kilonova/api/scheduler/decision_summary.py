@@ -13,6 +13,10 @@ _POLICIES: Final = {
     "soft-affinity": "prefers hosts with more members",
     "soft-anti-affinity": "prefers hosts with fewer members",
 }
+_SOFT_WEIGHERS: Final = {
+    "soft-affinity": "ServerGroupSoftAffinityWeigher",
+    "soft-anti-affinity": "ServerGroupSoftAntiAffinityWeigher",
+}
 _OWNER_TEXTS: Final[dict[str, str]] = {
     Outcome.PLACED: "The scheduler found a host for the server.",
     Outcome.NO_VALID_HOST: "No host was found. An administrator can see the reason.",
@@ -60,7 +64,18 @@ def _describe_group_policy(decision: Decision) -> str:
     group = decision.spec and decision.spec.group
     if not group or group.policy not in _POLICIES:
         return ""
-    return f" The server group's policy {group.policy} {_POLICIES[group.policy]}."
+    but = ", but the chosen host is not the best by this rule" if _is_outweighed(decision, group.policy) else ""
+    return f" The server group's policy {group.policy} {_POLICIES[group.policy]}{but}."
+
+
+def _is_outweighed(decision: Decision, policy: str) -> bool:
+    """Whether a soft policy favoured another ranked host. Only a request for one server records all that this needs."""
+    weigher = _SOFT_WEIGHERS.get(policy)
+    if decision.server_count != 1 or weigher is None or weigher not in decision.weighers:
+        return False
+    index = decision.weighers.index(weigher)
+    shares = {row.host: row.shares[index] for row in decision.scores if index < len(row.shares)}
+    return any(shares[host] < max(shares.values()) for host in decision.winners.values() if host in shares)
 
 
 def explain_choice(decision: Decision) -> str | None:

@@ -55,6 +55,21 @@ def host_of(server: dict[str, Any]) -> str:
     return str(server["OS-EXT-SRV-ATTR:host"])
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize(("multiplier", "together"), [(0.01, False), (10, True)])
+def test_an_outweighed_soft_policy_is_explained(tmp_path, cloud_databases, multiplier, together):
+    config = f"[filter_scheduler]\nsoft_affinity_weight_multiplier = {multiplier}\n"
+    with start_cloud(tmp_path / "state", cloud_databases, hosts=2, config=config) as here:
+        demo = here.demo.at(VERSION)
+        near = group(demo, "soft-affinity")
+        first, second = (settled(here, ask(demo, near, flavorRef="3"))["ACTIVE"][0] for _ in range(2))
+        assert (host_of(first) == host_of(second)) == together
+        for server, outweighed in ((first, False), (second, not together)):
+            summary = wait_for_decision(here, server["id"])["answer"]
+            assert "prefers hosts with more members" in summary
+            assert ("but the chosen host is not the best by this rule" in summary) == outweighed
+
+
 @pytest.fixture
 def builds_fail_together(monkeypatch):
     """Delay the first of two injected failures until the second, so that they cannot both hit one server."""
