@@ -176,7 +176,11 @@ def script() -> NoReturn:
     gc.set_threshold(_START_THRESHOLD)
     stack_dump.install()
     lazy_imports.postpone_in_libraries()
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.excepthook = lambda *_: None  # no traceback; Python still ends by the signal, which stops a shell's loop
+        raise
 
 
 def import_command(name: str) -> ModuleType:

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from kilonova.cmd.support import api_clients, credentials, state_dir
 from kilonova.core import lazy_imports
+from kilonova.core.errors import Forbidden
 
 with lazy_imports.postpone():
     from kilonova.clients import rest
@@ -26,8 +27,19 @@ _HEADERS: Final = {
 }
 
 
+class StoredPasswordRefused(Forbidden):
+    code = "stored_password_refused"
+    message = (
+        "The cloud refuses the password of admin that its state directory has. If it was changed, restart the cloud "
+        "with `kilonova up --admin-password`."
+    )
+
+
 class AdminSession:
-    """A token of the user admin. Raises NotRunning, AdminRequired and the errors of `clients.rest`."""
+    """A token of the user admin.
+
+    Raises NotRunning, StoredPasswordRefused, AdminRequired and the errors of `clients.rest`.
+    """
 
     def __init__(self, path: Path) -> None:
         self._url = urlsplit(state_dir.require_running(path)["url"])
@@ -58,6 +70,8 @@ class AdminSession:
                 connection.close()
         except (OSError, http.client.HTTPException) as error:
             raise rest.RemoteUnavailable(service=service, reason=str(error)) from error
+        if response.status == 401 and "X-Auth-Token" not in self._headers:
+            raise StoredPasswordRefused
         if response.status == 403:
             raise api_clients.AdminRequired
         if response.status >= 300:

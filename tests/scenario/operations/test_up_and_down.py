@@ -8,6 +8,8 @@ import signal
 import socket
 import sqlite3
 import ssl
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -99,6 +101,31 @@ def test_killed_without_warning_it_comes_up_again(command: CloudProcess) -> None
     command.up("--hosts", "1", *NETWORKS)
     assert command.stop(signal.SIGKILL) == -signal.SIGKILL
     assert command.up()[-1].startswith("ready"), command.said()
+
+
+@pytest.mark.integration
+def test_ctrl_c_while_the_command_is_imported_prints_no_traceback():
+    program = """
+import signal
+from kilonova.cmd import main
+signal.signal(signal.SIGINT, signal.default_int_handler)
+main.import_command = lambda name: signal.raise_signal(signal.SIGINT)
+main.script()
+"""
+    done = subprocess.run([sys.executable, "-c", program, "up"], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (-signal.SIGINT, "")
+
+
+@pytest.mark.integration
+def test_status_explains_that_the_password_of_admin_was_changed(command):
+    command.start(*NETWORKS)
+    admin = command.login("admin")
+    (user,) = admin.get("/v3/users?name=admin", service="/identity")["users"]
+    admin.ok("PATCH", f"/v3/users/{user['id']}", {"user": {"password": "another"}}, service="/identity")
+    assert "restart the cloud with `kilonova up --admin-password`" in command.run("status")
+    command.stop()
+    command.start("--admin-password", "another")
+    assert command.run("status").endswith("problems     none\n")
 
 
 @pytest.mark.integration
