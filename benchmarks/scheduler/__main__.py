@@ -31,7 +31,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 BATCH = 100
 DOWN_AFTER = 86400
 """`service_down_time` in seconds: the hosts send no heartbeats, and creating 100,000 of them takes minutes."""
-TARGETS = {1000: "≤ 10 ms", 10000: "≤ 25 ms"}
+TARGETS_MS = {1000: 10, 10000: 25}
 COLUMNS = (
     "hosts", "kind", "p50 ms", "p95 ms", "CPU ms", "CPU ratio", "target", "batch /s", "batch CPU /s",
     "stages of one (ms)",
@@ -113,6 +113,10 @@ def main() -> None:
     sys.stdout.write((json.dumps(figures) if args.json else format_table(figures)) + "\n")
 
 
+def _format_target(target: int | None, measured: float) -> str:
+    return "" if target is None else f"≤ {target} ms" + (", missed" if measured > target else "")
+
+
 def format_table(figures: dict[str, Any]) -> str:
     """Format the scheduler benchmark's results as a Markdown table."""
     rows: list[tuple[str, ...]] = [COLUMNS, ("---",) * len(COLUMNS)]
@@ -130,7 +134,7 @@ def format_table(figures: dict[str, Any]) -> str:
                     str(row["p95_ms"]),
                     str(row["cpu_ms"]),
                     str(row["cpu_ratio"]),
-                    TARGETS.get(int(hosts), ""),
+                    _format_target(TARGETS_MS.get(int(hosts)), row["p50_ms"]),
                     str(row.get("batch_per_s", "")),
                     str(row.get("batch_cpu_per_s", "")),
                     stages,
