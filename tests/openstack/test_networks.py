@@ -140,3 +140,25 @@ def test_the_reconciler_repairs_what_failed_workflows_leave_in_neutron(project):
 
     wait_long(repaired, explain=lambda: differences(project))
     assert port_of(project, port["id"])["binding:profile"] == port["binding:profile"]
+
+
+def test_the_servers_of_one_request_get_every_address_of_a_network_that_has_too_few(project):
+    """Neutron refuses a bulk request as a whole, although some of its ports would fit."""
+    network, neutron = project.new_isolated_network(), project.member.network
+    (subnet,) = neutron.get(f"/subnets?network_id={network}")["subnets"]
+    pool = {"start": "10.9.0.1", "end": "10.9.0.5"}  # the first is that of the metadata service
+    neutron.put(f"/subnets/{subnet['id']}", {"subnet": {"allocation_pools": [pool]}})
+    project.create(networks=[{"uuid": network}], flavorRef=project.new_flavor(), min_count=7)
+
+    def list_built():
+        servers = project.member.compute.get("/servers/detail")["servers"]
+        return len(servers) == 7 and all(server["status"] != "BUILD" for server in servers) and servers
+
+    servers = wait_long(list_built)
+    active = [server["id"] for server in servers if server["status"] == "ACTIVE"]
+    ports = [
+        port for port in neutron.get(f"/ports?network_id={network}")["ports"] if "compute:" in port["device_owner"]
+    ]
+    assert len(active) == 4
+    assert sorted(port["device_id"] for port in ports) == sorted(active)
+    assert all("No fixed IP" in server["fault"]["message"] for server in servers if server["id"] not in active), servers
