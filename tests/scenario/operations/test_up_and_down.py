@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from kilonova.cmd.support.admin_session import AdminSession, StoredPasswordRefused
 from tests.support.cloud_process import NETWORKS, CloudProcess, call, login
 
 
@@ -122,6 +123,8 @@ def test_status_explains_that_the_password_of_admin_was_changed(command):
     admin = command.login("admin")
     (user,) = admin.get("/v3/users?name=admin", service="/identity")["users"]
     admin.ok("PATCH", f"/v3/users/{user['id']}", {"user": {"password": "another"}}, service="/identity")
+    with pytest.raises(StoredPasswordRefused):
+        AdminSession(command.state_dir)
     assert "restart the cloud with `kilonova up --admin-password`" in command.run("status")
     command.stop()
     command.start("--admin-password", "another")
