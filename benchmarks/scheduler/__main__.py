@@ -92,9 +92,8 @@ def main() -> None:
     """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, nargs="+", default=[1000, 10000])
-    parser.add_argument(
-        "--kinds", choices=tuple(build_request_kinds()), nargs="+", default=tuple(build_request_kinds())
-    )
+    kinds = tuple(build_request_kinds())
+    parser.add_argument("--kinds", choices=(*kinds, "groups"), nargs="+", default=kinds)
     parser.add_argument("--decisions", type=int, default=50)
     parser.add_argument("--json", action="store_true")
     args = parser.parse_args()
@@ -102,9 +101,9 @@ def main() -> None:
     for hosts in args.hosts:
         with tempfile.TemporaryDirectory() as directory:
             env = create_region(Path(directory), hosts)
-            figures[str(hosts)] = {
-                name: measure(env, build_request_kinds()[name], args.decisions) for name in args.kinds
-            }
+            requests = build_request_kinds()
+            requests["groups"] = requests["anti-affinity"]
+            figures[str(hosts)] = {name: measure(env, requests[name], args.decisions) for name in args.kinds}
             figures[str(hosts)]["bytes_per_host"] = measure_bytes_per_host(env, hosts)
             env.close()
         for name in args.kinds:
