@@ -131,6 +131,10 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --extra libvirt -c requirements/runtime.lock pyproject.toml -o requirements/libvirt.lock
 	$(UV_COMPILE) --extra volumes --extra ports --extra keys -c requirements/dev.lock pyproject.toml -o requirements/volumes.lock
 	$(UV_COMPILE) --extra mysqlclient -c requirements/dev.lock pyproject.toml -o requirements/mysqlclient.lock
+	$(UV_COMPILE) $(addprefix --extra ,keys libvirt mysql mysqlclient ports postgresql rabbitmq tracing volumes) --group build --no-emit-package yappi \
+		-c requirements/volumes.lock -c requirements/libvirt.lock -c requirements/mysqlclient.lock pyproject.toml -o requirements/production.lock
+	$(UV_COMPILE) --group kolla-images -c requirements/production.lock -o requirements/kolla-images.lock
+	$(UV_COMPILE) --group kolla-ansible -o requirements/kolla-ansible.lock
 	$(UV_COMPILE) --group bench -c requirements/dev.lock -o requirements/bench.lock
 	$(UV_COMPILE) --group bench-nova -o requirements/bench-nova.lock
 	$(UV_COMPILE) --group client -o requirements/client.lock
@@ -144,7 +148,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(addprefix .venv-,client peers suites heat interop examples tools bench-nova openstack manila-cyborg nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(addprefix .venv-,client peers kolla-ansible suites heat interop examples tools bench-nova openstack manila-cyborg nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always
