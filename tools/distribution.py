@@ -8,29 +8,16 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import shutil
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 from typing import Final
 
+from tools.programs import Failure, run
 from tools.sbom import build_sbom
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-
-
-class Failure(Exception):
-    """A build or release step failed. The message says why."""
-
-
-def run(folder: Path, *command: str | Path, **variables: str) -> str:
-    """Run a program in a folder with extra environment variables, and return its output. Raises Failure on error."""
-    result = subprocess.run(command, cwd=folder, env=os.environ | variables, capture_output=True, text=True)
-    if result.returncode:
-        raise Failure(f"`{' '.join(map(str, command))}` failed:\n{result.stdout[-2000:]}{result.stderr}")
-    return result.stdout.strip()
 
 
 def list_tracked(root: Path) -> list[str]:

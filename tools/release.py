@@ -14,7 +14,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from tools.distribution import ROOT, Failure, build, run
+from tools.distribution import ROOT, build
+from tools.programs import Failure, run
 
 _NOT_RELEASED: Final = "## Not released\n"
 _NUMBER: Final = r"(0|[1-9][0-9]*)"

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.core.releases import OLDEST_AGENT_RELEASE, is_older
-from tools.distribution import ROOT, Failure
+from tools.distribution import ROOT
+from tools.programs import Failure
 
 RELEASES: Final = ROOT / "tests/upgrade/releases"
 """A folder for each release, named by its version. Those up to 0.2.0 have no tag, and are named by their commits."""

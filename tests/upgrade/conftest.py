@@ -4,7 +4,7 @@ from functools import cache
 
 import pytest
 
-from tools.distribution import Failure
+from tools.programs import Failure
 from tools.released import export
 
 

@@ -12,10 +12,10 @@ from kilonova.core.public_api import AREAS
 from kilonova.workflows import catalogue
 from kilonova.workflows.engine.numbered_steps import NUMBERED_STEPS
 from kilonova.workflows.engine.step import NOTHING, Step, Workflow
-from tools.distribution import Failure
 from tools.interfaces.__main__ import describe_tree
 from tools.interfaces.compare import describe_imported, find_breaks
 from tools.interfaces.describe import describe_others, parameters, python_entries, workflows
+from tools.programs import Failure
 from tools.released import RELEASES, export, release_names
 
 pytestmark = pytest.mark.slow(sample=2)

@@ -17,7 +17,8 @@ from pathlib import Path
 from kilonova import __version__
 from kilonova.core.aliases import ALIASES, MOVED_MODULES
 from kilonova.core.public_api import AREAS
-from tools.distribution import ROOT, Failure
+from tools.distribution import ROOT
+from tools.programs import Failure
 from tools.released import RELEASES, environment_of, export
 
 

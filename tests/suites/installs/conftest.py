@@ -11,7 +11,8 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from packaging.utils import canonicalize_name
 
-from tools.distribution import ROOT, build, run
+from tools.distribution import ROOT, build
+from tools.programs import run
 
 
 class _Files(SimpleHTTPRequestHandler):

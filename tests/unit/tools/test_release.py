@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tools.distribution import ROOT, Failure, copy_tracked, list_tracked, run
+from tools.distribution import ROOT, copy_tracked, list_tracked
+from tools.programs import Failure, run
 from tools.release import release
 from tools.sbom import build_sbom
 
