@@ -250,7 +250,7 @@ def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
 
 
 def _describe_revision(revision: str | None, known: list[str]) -> str:
-    from kilonova.sql.migrate import INCOMPLETE
+    from kilonova.sql.migrate import INCOMPLETE, is_openstack_revision
 
     if revision == INCOMPLETE:
         return "incomplete: run `kilonova db sync`"
@@ -258,4 +258,6 @@ def _describe_revision(revision: str | None, known: list[str]) -> str:
         return "no tables: run `kilonova db sync`"
     if revision == known[-1]:
         return "up to date"
+    if is_openstack_revision(revision):
+        return "belongs to Nova or another OpenStack service"
     return "older: run `kilonova db sync`" if revision in known else "newer than this program"

@@ -43,8 +43,7 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
     from kilonova.conf import database_urls
     from kilonova.db.schema_sync import require_api
     from kilonova.sql import connectivity
-    from kilonova.sql.migrate import DatabaseNewer
-    from kilonova.takeover.releases import API_REVISION
+    from kilonova.sql.migrate import DatabaseOfOpenStack
 
     if not conf.api_database.connection:
         raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
@@ -54,9 +53,7 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
             require_api(api)
             with database_actions.open_cells(conf, api) as cells:
                 yield cells
-    except DatabaseNewer as error:
-        if error.details["revision"] != API_REVISION:
-            raise
+    except DatabaseOfOpenStack as error:
         raise BadConfiguration(
             f"{conf.config_file[-1]} names a database of Nova, where Kilonova's is expected."
         ) from error

@@ -8,6 +8,7 @@ import sys
 from datetime import datetime
 
 import pytest
+import sqlalchemy as sa
 
 from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.cmd import nova_manage
@@ -113,6 +114,17 @@ def test_the_commands_of_kolla_ansible_install_and_reconfigure(nova):
         "cell0": [CELL0, "none:/", nova.url("zero"), "False"],
         "": [uuid, BROKER.replace("secret", "new"), nova.url("nova"), "False"],
     }
+
+
+@pytest.mark.parametrize(("line", "name"), [("api_db sync", "api"), ("db sync --local_cell", "nova")])
+def test_sync_leaves_a_database_of_nova_as_it_is_and_names_the_takeover(nova, line, name):
+    nova.write(
+        name, lambda to: to.execute(sa.text("CREATE TABLE alembic_version AS SELECT 'cdeec0c85668' version_num"))
+    )
+    before = (nova.home / f"{name}.db").read_bytes()
+    nova.run(line, 255)
+    assert "kilonova import nova" in nova.err
+    assert (nova.home / f"{name}.db").read_bytes() == before
 
 
 def test_the_commands_of_openstack_helm_may_be_repeated_with_a_new_password(nova):

@@ -134,6 +134,23 @@ def test_a_database_with_somebody_elses_tables_is_refused_and_left_alone(scripts
     assert sa.inspect(database._reader).get_table_names() == ["parents"]
 
 
+@pytest.mark.parametrize(
+    ("table", "version"),
+    [("alembic_version", "cdeec0c85668"), ("alembic_version", "422ece571366"), ("migrate_version", "87")],
+)
+def test_a_database_of_nova_or_placement_is_left_alone_and_the_error_names_the_takeover(
+    scripts, database, table, version
+):
+    with database.write() as connection:
+        connection.execute(sa.text(f"CREATE TABLE {table} (version_num VARCHAR(32))"))
+        connection.execute(sa.text(f"INSERT INTO {table} VALUES ('{version}')"))
+    with pytest.raises(migrate.DatabaseOfOpenStack, match="kilonova import nova"):
+        migrate.prepare(database, tables(colour=False), "family_revisions", main_table="parents")
+    with pytest.raises(migrate.DatabaseOfOpenStack if table == "alembic_version" else migrate.DatabaseEmpty):
+        migrate.require(database, "family_revisions")
+    assert sa.inspect(database._reader).get_table_names() == [table]
+
+
 def test_tables_whose_making_was_cut_short_are_completed(scripts: Path, database: Database) -> None:
     with database.write() as connection:
         connection.execute(sa.text("CREATE TABLE alembic_version (version_num VARCHAR(32) PRIMARY KEY)"))
