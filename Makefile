@@ -134,6 +134,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) $(addprefix --extra ,keys libvirt mysql mysqlclient ports postgresql rabbitmq tracing volumes) --group build --no-emit-package yappi \
 		-c requirements/volumes.lock -c requirements/libvirt.lock -c requirements/mysqlclient.lock pyproject.toml -o requirements/production.lock
 	$(UV_COMPILE) --group kolla-images -c requirements/production.lock -o requirements/kolla-images.lock
+	$(UV_COMPILE) --group kolla --no-deps -o requirements/kolla.lock
 	$(UV_COMPILE) --group kolla-ansible -o requirements/kolla-ansible.lock
 	$(UV_COMPILE) --group bench -c requirements/dev.lock -o requirements/bench.lock
 	$(UV_COMPILE) --group bench-nova -o requirements/bench-nova.lock

@@ -1,0 +1,1 @@
+"""The name under which kolla-ansible loads Placement. Only the images have this package."""

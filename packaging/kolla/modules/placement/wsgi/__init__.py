@@ -1,0 +1,5 @@
+"""Makes Kilonova's WSGI application read Placement's file."""
+
+import os
+
+os.environ.setdefault("KILONOVA_CONFIG", "/etc/placement/placement.conf")

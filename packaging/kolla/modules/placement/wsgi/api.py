@@ -1,0 +1,5 @@
+"""The Placement API."""
+
+from kilonova.wsgi.placement import application
+
+__all__ = ["application"]
