@@ -83,7 +83,7 @@ def list_files(program: str, arguments: argparse.Namespace) -> list[Path]:
 
 def uses_own_file(arguments: argparse.Namespace) -> bool:
     """Return whether `nova-manage` and `nova-status` read Kilonova's default file, which has precedence over Nova's."""
-    return not arguments.sources and config_options.DEFAULT_FILE.exists()
+    return not arguments.sources and config_options.may_exist(config_options.DEFAULT_FILE)
 
 
 def format_version() -> str:

@@ -121,7 +121,7 @@ def _load_conf(arguments: argparse.Namespace) -> Any:
 
 def _list_config_files(arguments: argparse.Namespace) -> list[Path]:
     """Return the configuration files given on the command line, or else the default files that exist."""
-    return _list_given_config_files(arguments) or [path for path in FILES if path.exists()]
+    return _list_given_config_files(arguments) or [path for path in FILES if config_options.may_exist(path)]
 
 
 def _list_given_config_files(arguments: argparse.Namespace) -> list[Path]:

@@ -74,7 +74,15 @@ def load_existing(arguments: argparse.Namespace) -> Any:
 def list_files(arguments: argparse.Namespace) -> list[Path]:
     """Return the configuration files given on the command line, or else the default file if it exists."""
     given = [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]
-    return given or [path for path in (DEFAULT_FILE,) if path.exists()]
+    return given or [path for path in (DEFAULT_FILE,) if may_exist(path)]
+
+
+def may_exist(path: Path) -> bool:
+    """Return whether a default file exists, or its directory is closed to this user. Reading it then reports that."""
+    try:
+        return path.exists()
+    except PermissionError:
+        return True
 
 
 def print_notice(line: str) -> None:

@@ -461,6 +461,19 @@ def test_a_command_creates_no_databases_where_nothing_is_configured(tmp_path, mo
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.parametrize("words", ["db version", "cell list_cells", "placement db version"])
+def test_a_default_file_in_a_closed_directory_is_named_in_the_error(tmp_path, monkeypatch, cli, words):
+    class Closed(type(tmp_path)):
+        def exists(self):
+            raise PermissionError(13, "Permission denied", str(self))
+
+    monkeypatch.setattr("kilonova.cmd.support.config_options.DEFAULT_FILE", closed := Closed(tmp_path, "closed.conf"))
+    monkeypatch.setattr("kilonova.cmd.services.placement.FILES", (closed,))
+    printed = cli(words.split(), code=1).err
+    assert str(closed) in printed
+    assert "Errno" not in printed
+
+
 @pytest.mark.parametrize("words", ["db sync", "placement db sync", "cell list_cells", "placement audit"])
 def test_a_misspelled_option_gets_one_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str], words: str) -> None:
     conf = tmp_path / "nova.conf"
