@@ -30,7 +30,7 @@ def test_a_unit_runs_a_command_that_is_there_with_an_example_that_is_there(path:
     unit.optionxform = str
     unit.read(path)
     program, command, *rest = unit["Service"]["ExecStart"].split()
-    assert program == "/usr/local/bin/kilonova"
+    assert program == "/opt/kilonova/bin/kilonova"
     assert command in COMMANDS
     assert Path(rest[rest.index("--config-file") + 1]).name in {file.name for file in FILES}
 
