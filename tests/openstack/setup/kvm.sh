@@ -62,6 +62,7 @@ prepare_sriov() {
 
 connect_network() { # connect_network NUMBER
     {
+        echo systemctl start ovs-record-hostname # sshd can be ready before it
         host_manual '2. Connect the network' 1 | sed "/^apt-get/d; s/192.0.2.10/$CONTROLLER/; s/192.0.2.11/203.0.113.$1/"
         host_manual '2. Connect the network' 2
         echo ovs-vsctl add-br br-public -- add-port br-public eth2 \
