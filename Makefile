@@ -118,10 +118,10 @@ tables: $(VENV)/.test  ## Generate the SQL of empty databases, and the tables of
 	KILONOVA_TEST_WRITE_TABLES=1 $(VENV)/bin/pytest -k "not postgresql and not mariadb" tests/contract/test_errors.py \
 		tests/workflows/test_statement_counts.py tests/scenario/test_read_statement_counts.py
 
-dist: $(VENV)/.dev  ## Write wheel, source archive, bill of materials and checksums to dist/
-	$(VENV)/bin/python -m tools.distribution
+dist: $(VENV)/.dev  ## Write wheel, source archive, Debian package and images to dist/ (only the first two with ARGS=wheel)
+	$(VENV)/bin/python -m tools.distribution $(ARGS)
 
-release: $(VENV)/.dev  ## Commit and tag a version, and write its files to dist/; publishes nothing: make release VERSION=1.2.0
+release: $(VENV)/.dev  ## Commit and tag a version, and write its wheel to dist/; publishes nothing: make release VERSION=1.2.0
 	$(VENV)/bin/python -m tools.release $(VERSION)
 
 lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also takes newer versions of what is there
