@@ -1,4 +1,4 @@
-"""Builds the release artifacts: source archive, wheel, software bill of materials, and their checksums.
+"""Builds the release artifacts: see docs/contributing/howto/release.md.
 
 `make dist` writes them to dist/. They are built from a copy of the files that git tracks, so that untracked files
 cannot get into them.
@@ -11,13 +11,15 @@ import json
 import shutil
 import sys
 import tempfile
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
+from tools import debian_package, kolla_images, sbom
 from tools.programs import Failure, run
-from tools.sbom import build_sbom
 
 ROOT: Final = Path(__file__).resolve().parents[1]
+KINDS: Final = ("wheel", "debian", "images")
 
 
 def list_tracked(root: Path) -> list[str]:
@@ -32,35 +34,63 @@ def copy_tracked(root: Path, target: Path) -> None:
         shutil.copy(root / name, target / name)
 
 
-def build(root: Path, target: Path) -> list[Path]:
-    """Build the release artifacts of a working tree into `target`, and return their paths.
+def build(root: Path, target: Path, kinds: Collection[str] = ("wheel",)) -> list[Path]:
+    """Build release artifacts of a working tree into `target`, and return their paths. Raises Failure.
 
-    Raises Failure if a step fails.
+    kinds: some of KINDS. The source archive and the wheel are always built, because the others are made from them.
     """
-    committed_at = run(root, "git", "log", "-1", "--format=%ct")
+    _check_machine(root, kinds)
+    committed_at = int(run(root, "git", "log", "-1", "--format=%ct"))
     with tempfile.TemporaryDirectory() as folder:
-        source, unpacked, built = (Path(folder, name) for name in ("source", "unpacked", "built"))
-        copy_tracked(root, source)
-        archive = _call_build_hook("build_sdist", source, built, committed_at)
+        tracked, unpacked, built = (Path(folder, name).resolve() for name in ("tracked", "unpacked", "built"))
+        copy_tracked(root, tracked)
+        archive = _call_build_hook("build_sdist", tracked, built, committed_at)
         name = archive.name.removesuffix(".tar.gz")
-        shutil.unpack_archive(archive, unpacked)  # build the wheel from it, as pip would
-        _call_build_hook("build_wheel", unpacked / name, built, committed_at)
-        bill = build_sbom(source, name.partition("-")[2], int(committed_at))
-        (built / f"{name}.cdx.json").write_text(json.dumps(bill, indent=2) + "\n")
-        sums = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(built.iterdir())]
+        source, version = unpacked / name, name.partition("-")[2]
+        shutil.unpack_archive(archive, unpacked)  # build the rest from it, as pip would
+        wheel = _call_build_hook("build_wheel", source, built, committed_at)
+        components = {name: list(sbom.list_locked(source))}
+        if "debian" in kinds:
+            package = debian_package.build(source, wheel, built, version, committed_at)
+            components[package.stem] = sbom.list_in_debian_package(package)
+        if "images" in kinds:
+            images = kolla_images.build(source, wheel, built, version)
+            components[images.stem] = sbom.list_in_images(images)
+        for stem, listed in components.items():
+            bill = sbom.build_sbom(source, version, committed_at, listed)
+            (built / f"{stem}.cdx.json").write_text(json.dumps(bill, indent=2) + "\n")
+        sums = [f"{_compute_checksum(file)}  {file.name}\n" for file in sorted(built.iterdir())]
         (built / "SHA256SUMS").write_text("".join(sums))
         target.mkdir(parents=True, exist_ok=True)
-        return [Path(shutil.copy(file, target)) for file in sorted(built.iterdir())]
+        return [Path(shutil.move(file, target / file.name)) for file in sorted(built.iterdir())]
 
 
-def _call_build_hook(hook: str, source: Path, target: Path, timestamp: str) -> Path:
+def _check_machine(root: Path, kinds: Collection[str]) -> None:
+    """Raise Failure before anything is built, if a kind is unknown or this machine lacks its tools."""
+    if unknown := sorted(set(kinds) - set(KINDS)):
+        raise Failure(f"{unknown[0]} is no kind of artifact. Choose from: {', '.join(KINDS)}.")
+    try:
+        if "debian" in kinds:
+            debian_package.check_machine(root)
+        if "images" in kinds:
+            kolla_images.Builder(root, root)  # only looks for its programs
+    except Failure as failure:
+        raise Failure(f"{failure}\nTo build only the wheel and the source archive: make dist ARGS=wheel") from None
+
+
+def _compute_checksum(file: Path) -> str:
+    with file.open("rb") as opened:
+        return hashlib.file_digest(opened, "sha256").hexdigest()
+
+
+def _call_build_hook(hook: str, source: Path, target: Path, timestamp: int) -> Path:
     """Call a build hook (PEP 517) of the locked setuptools. A fixed timestamp makes the wheel reproducible."""
     program = f"from setuptools import build_meta; print(build_meta.{hook}({str(target)!r}))"
-    return target / run(source, sys.executable, "-c", program, SOURCE_DATE_EPOCH=timestamp).splitlines()[-1]
+    return target / run(source, sys.executable, "-c", program, SOURCE_DATE_EPOCH=str(timestamp)).splitlines()[-1]
 
 
 if __name__ == "__main__":
     try:
-        print(*(file.relative_to(ROOT) for file in build(ROOT, ROOT / "dist")), sep="\n")
+        print(*(file.relative_to(ROOT) for file in build(ROOT, ROOT / "dist", sys.argv[1:] or KINDS)), sep="\n")
     except Failure as failure:
         sys.exit(str(failure))

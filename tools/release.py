@@ -1,4 +1,4 @@
-"""Creates a release: sets the version, dates the changelog, records test data, commits, tags and builds dist/.
+"""Creates a release: sets the version, dates the changelog, records test data, commits, builds the wheel and tags.
 
 It refuses a version that does not work with the agents of the last two releases, and publishes nothing.
 The work is done in a temporary clone, so the repository changes only after the build has succeeded.
@@ -22,8 +22,8 @@ _NUMBER: Final = r"(0|[1-9][0-9]*)"
 _ASSIGNMENT: Final = re.compile(r'__version__ = "(.+)"')
 
 
-def release(root: Path, version: str) -> list[Path]:
-    """Release the current commit of a repository, and return the built files. Raises Failure if a step fails."""
+def release(root: Path, version: str) -> None:
+    """Release the current commit of a repository. Raises Failure if a step fails."""
     _check_releasable(root, version)
     message = f"Release {version}"
     with tempfile.TemporaryDirectory() as folder:
@@ -36,10 +36,9 @@ def release(root: Path, version: str) -> list[Path]:
             run(clone, "git", "config", option, run(root, "git", "config", option))
         run(clone, "git", "add", "--all")
         run(clone, "git", "commit", "--message", message)
-        files = build(clone, root / "dist")
+        build(clone, root / "dist")
         run(root, "git", "pull", "--ff-only", clone, "HEAD")
     run(root, "git", "tag", "--annotate", "--message", message, f"v{version}")
-    return files
 
 
 def _check_releasable(root: Path, version: str) -> None:
@@ -72,11 +71,10 @@ def _write_version(root: Path, version: str) -> None:
 def main(version: str) -> None:
     """Create the release, and print how to publish it."""
     try:
-        files = release(ROOT, version)
+        release(ROOT, version)
     except Failure as failure:
         sys.exit(str(failure))
-    print(f"Version {version} is committed and tagged. To publish it, run `git push --follow-tags` and upload:")
-    print(*(f"  {file.relative_to(ROOT)}" for file in files), sep="\n")
+    print(f"Version {version} is committed and tagged. To publish it, run `git push --follow-tags`.")
 
 
 if __name__ == "__main__":

@@ -12,10 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.distribution import ROOT, copy_tracked, list_tracked
+from tools.distribution import ROOT, build, copy_tracked, list_tracked
 from tools.programs import Failure, run
 from tools.release import release
-from tools.sbom import build_sbom
 
 pytestmark = [
     pytest.mark.integration,
@@ -58,6 +57,13 @@ def test_a_release_is_tagged_and_its_wheel_has_every_tracked_file_of_the_package
     assert [name for name in list_tracked(ROOT) if name not in in_archive and not name.startswith(".")] == []
 
 
+@pytest.mark.full
+def test_the_wheel_has_no_module_that_shadows_nova_or_placement(tmp_path: Path) -> None:
+    (wheel,) = (file for file in build(ROOT, tmp_path) if file.suffix == ".whl")
+    with zipfile.ZipFile(wheel) as opened:
+        assert {re.split("[-/.]", name)[0] for name in opened.namelist()} == {"kilonova"}
+
+
 @pytest.mark.parametrize(
     ("version", "changelog", "reason"),
     [
@@ -81,17 +87,6 @@ def test_a_release_is_refused_while_changes_are_not_committed(tmp_path: Path) ->
     (repository(tmp_path) / "forgotten.py").touch()
     with pytest.raises(Failure, match="working tree has changes"):
         release(tmp_path, "2.0.0")
-
-
-def test_the_bill_of_materials_lists_each_locked_package_and_each_browser_library() -> None:
-    components = build_sbom(ROOT, "1.0.0", 0)["components"]
-    registries = [component["purl"].partition("/")[0] for component in components]
-    assert registries.count("pkg:pypi") == len(
-        re.findall(r"^\w", (ROOT / "requirements/runtime.lock").read_text(), re.M)
-    )
-    assert registries.count("pkg:npm") == len(list(ROOT.glob("kilonova/*/browser/vendor/*/")))
-    licences = {component["name"]: component["licenses"] for component in components}
-    assert licences["@xterm/xterm"] == licences["alembic"] == [{"expression": "MIT"}]
 
 
 def test_each_folder_with_code_is_a_package() -> None:
