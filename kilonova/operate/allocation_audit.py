@@ -21,7 +21,7 @@ from kilonova.clients.servers import Server, Servers
 from kilonova.core import clock
 from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
-from kilonova.operate.placement.allocations_by_host import ConsumerAllocations
+from kilonova.operate.placement.allocations_by_host import Amount, ConsumerAllocations
 from kilonova.operate.placement.integrity_check import Finding
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.resource_request import to_query
@@ -77,11 +77,13 @@ class AllocationAuditor:
     """Compares servers with their Placement allocations, and repairs mismatches.
 
     age: consumers and servers younger than this are not checked.
+    force: also replace allocations that are on another host, or differ from the flavor.
     """
 
     servers: Servers
     placement: HttpPlacement
     age: timedelta
+    force: bool = False
 
     def find_mismatches(self, pages: Iterable[list[ConsumerAllocations]]) -> FirstPass:
         """Compare all Placement consumers with all servers, and return the unconfirmed mismatches."""
@@ -140,15 +142,14 @@ class AllocationAuditor:
 
     def can_repair(self, suspect: Mismatch) -> bool:
         """Return whether `repair` can fix this mismatch automatically."""
-        return suspect.check in (ORPHAN, MISSING) and suspect.ended not in _FAILED
+        return (self.force or suspect.check in (ORPHAN, MISSING)) and suspect.ended not in _FAILED
 
     def repair(self, suspect: Mismatch) -> str:
         """Delete orphaned or create missing allocations. Return "" on success, or the reason for not repairing."""
-        action = {ORPHAN: self._release, MISSING: self._claim}.get(suspect.check)
-        if action is None:
+        if suspect.check in (HOST, AMOUNT) and not self.force:
             return "an administrator must decide which is right"
         try:
-            return action(suspect)
+            return self._release(suspect) if suspect.check == ORPHAN else self._claim(suspect)
         except ConsumerConflict:
             return "it was changed meanwhile"
         except AllocationRefused as error:
@@ -206,15 +207,36 @@ class AllocationAuditor:
         providers = [row for row in self.placement.list_providers(name=server.node) if not row["parent_provider_uuid"]]
         if not providers:
             return f"there is no resource provider named {server.node}"
+        held = suspect.allocations
+        planned = _distribute(amounts, providers[0]["uuid"], server.node, held.amounts if held else ())
         body: Doc = {
-            "allocations": {providers[0]["uuid"]: {"resources": amounts}},
+            "allocations": {provider: {"resources": resources} for provider, resources in planned.items()},
             "project_id": server.project_id,
             "user_id": server.user_id,
-            "consumer_generation": None,
+            "consumer_generation": held.generation if held else None,
             "consumer_type": "INSTANCE",
         }
         self.placement.post_allocations({server.id: body}, version=_TYPES_SINCE)
         return ""
+
+
+def _distribute(needed: dict[str, int], root: str, node: str, held: Iterable[Amount]) -> dict[str, dict[str, int]]:
+    """Return a server's new allocations by provider: the `needed` amounts, on its host's provider `root`.
+
+    What it holds on sharing providers and on its host's child providers, such as a port's bandwidth, stays there.
+    """
+    held, planned = list(held), dict[str, dict[str, int]]()
+    if "VCPU" in needed and {amount.resource_class for amount in held} & {"VCPU", "PCPU"} == {"PCPU"}:
+        needed = _sum_cpus(needed)  # its image asks for dedicated CPUs
+        needed["PCPU"] = needed.pop("VCPU")
+    kept = [amount for amount in held if amount.provider != root and (amount.shared or amount.root == node)]
+    for amount in kept:
+        if amount.resource_class not in (*needed, *_STANDARD_CLASSES):
+            planned.setdefault(amount.provider, {})[amount.resource_class] = amount.used
+    for name, used in needed.items():
+        provider = next((amount.provider for amount in kept if amount.resource_class == name), root)
+        planned.setdefault(provider, {})[name] = used
+    return planned
 
 
 def get_expected_amounts(server: Server) -> dict[str, int] | None:

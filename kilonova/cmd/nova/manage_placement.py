@@ -12,10 +12,10 @@ class OptionsUnsupported(ValueError):
 
 _VERBOSITY: Final = ("--debug", "-d", "--verbose", "-v")  # every finding is always printed
 _AUDIT: Final = {"--delete": ("--fix", "--check", "orphan"), "--resource_provider": ("--provider",)}
-_HEAL: Final = {"--instance": ("--consumer",), "--skip-port-allocations": ()}
-_UNSUPPORTED_OPTIONS: Final = {
-    "--cell": "--cell is not supported: the servers of all cells are read from the API",
-    "--force": "--force is not supported: existing allocations are never overwritten",
+_HEAL: Final = {
+    "--instance": ("--consumer",),
+    "--skip-port-allocations": (),
+    "--force": ("--force", "--check", "host", "--check", "amount"),
 }
 
 
@@ -44,9 +44,10 @@ def _translate_options(words: list[str], table: Mapping[str, tuple[str, ...]]) -
 
 def _check_heal(words: list[str]) -> None:
     names = [word.partition("=")[0] for word in words]
-    for name, text in _UNSUPPORTED_OPTIONS.items():
-        if name in names:
-            raise OptionsUnsupported(f"{text}.")
+    if "--force" in names and "--instance" not in names:
+        raise OptionsUnsupported("--force needs --instance.")
+    if "--cell" in names and "--instance" in names:
+        raise OptionsUnsupported("--cell and --instance cannot be combined.")
     if "--max-count" in names:
         at = names.index("--max-count")
         value = words[at].partition("=")[2] or (words[at + 1] if at + 1 < len(words) else "")

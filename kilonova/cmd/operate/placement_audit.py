@@ -1,7 +1,8 @@
 """`kilonova placement audit` and `heal`: find and repair errors in Placement's database and in servers' allocations.
 
 The first check examines Placement's database alone. The second check compares Placement's consumers with the servers in
-the Compute API, which it finds in the catalogue. It makes its repairs through Placement's API.
+the Compute API, which it finds in the catalogue. It makes its repairs through Placement's API. With another Placement,
+such as OpenStack's, only the second check runs, and it also reads through the API.
 
 The exit code is 0 without errors, 1 if errors remain, and 2 if the checks could not finish. --exit-codes selects the
 exit codes of the equivalent `nova-manage` commands instead.
@@ -12,6 +13,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
@@ -20,15 +22,22 @@ from kilonova.cmd.support import config_options, table_output
 from kilonova.core import clock
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
+from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
+    from kilonova.cells.cell_databases import Cells
+    from kilonova.cmd.support.operator_clients import CloudClients
     from kilonova.operate.allocation_audit import AllocationAuditor, FirstPass, Mismatch
     from kilonova.operate.placement.integrity_check import Finding
     from kilonova.sql.engine import Database
 
+    Services = CloudClients | str | KilonovaError
+    """The cloud's clients; or why there are none, as a text if the database can be checked alone."""
+
 COLUMNS: Final = ("Check", "Result", "Subject", "Found", "Done")
 _AGE: Final = 600.0
 _PAUSE: Final = 5.0
+_EXIT_USAGE: Final = 127
 _DONE, _WOULD = "repaired", "would be repaired"
 _LIMIT_REACHED: Final = "--max-count is reached"
 
@@ -38,14 +47,16 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
     add = parser.add_argument
     if fix:
         add("--dry-run", action="store_true", help="show what would be repaired, and change nothing")
+        add("--force", action="store_true", help="with --consumer: also repair the findings `host` and `amount`")
         parser.set_defaults(fix=True)
     else:
         add("--fix", action="store_true", help="also repair the problems found, like `placement heal`")
-        parser.set_defaults(dry_run=False)
+        parser.set_defaults(dry_run=False, force=False)
     text = "run only this check and its repairs; repeatable"
     add("--check", action="append", default=[], metavar="CHECK", help=text)
     add("--consumer", metavar="UUID", help="check only this server or consumer")
     add("--provider", metavar="UUID", help="check only consumers with allocations on this provider")
+    add("--cell", metavar="UUID", help="check only the servers of this cell; needs Kilonova's [api_database]")
     add("--max-count", type=_parse_positive_int, metavar="N", help="maximum number of repairs")
     text = "use the exit codes of `nova-manage placement` audit or heal_allocations (default %(default)s)"
     add("--exit-codes", choices=tuple(EXIT_CODES), default="kilonova", help=text)
@@ -58,39 +69,113 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
     add("--pause", type=config_options.parse_seconds, default=_PAUSE, metavar="SECONDS", help=text)
 
 
-def run(arguments: argparse.Namespace, conf: Any) -> int:
-    """Run the checks, repair errors if requested, and print the findings."""
-    from kilonova.conf import database_urls
-    from kilonova.placement.store.db_sync import REVISIONS
-    from kilonova.sql import connectivity, migrate
+def run(arguments: argparse.Namespace, conf: Any, compute_conf: Any, missing: KilonovaError | None) -> int:
+    """Run the checks, repair errors if requested, and print the findings. Raises `missing` if nothing can be checked.
 
-    database = database_urls.open_database(conf, "placement_database")
-    report = _create_report(arguments)
+    conf, compute_conf: the same files, read as Placement's and as Compute's configuration.
+    missing: the error that says that the configuration has no Placement database.
+    """
+    from kilonova.conf import database_urls
+
+    if problem := _find_usage_error(arguments, compute_conf):
+        print(f"kilonova: {problem}", file=sys.stderr)
+        return _EXIT_USAGE if arguments.exit_codes == "heal_allocations" else 2
+    services, report = _open_cloud(arguments, compute_conf), _create_report(arguments)
+    if missing is not None and arguments.exit_codes == "kilonova" and isinstance(services, str):
+        raise missing
+    database = None if missing is not None else database_urls.open_database(conf, "placement_database")
     try:
-        connectivity.wait(database, arguments.wait, report=config_options.print_notice)
-        with connectivity.translate_errors(database):
-            migrate.require(database, REVISIONS)
-            if not (arguments.consumer or arguments.provider):
-                _check_database(database, report)
-            if arguments.only_database:
-                report.notes.append("Servers were not compared: --only-database.")
-            else:
-                _check_servers(arguments, conf, database, report)
+        if missing is not None and arguments.only_database:
+            raise missing
+        _check(arguments, compute_conf, database, services, report)
     except KilonovaError as error:
         report.failure = error.text
     finally:
-        database.dispose()
+        if database is not None:
+            database.dispose()
     return report.show(arguments.format)
 
 
-def run_without_database(arguments: argparse.Namespace, conf: Any) -> int:
-    """Compare the servers with the allocations that Placement's API shows. conf: the configuration of Compute."""
-    report = _create_report(arguments)
+def _find_usage_error(arguments: argparse.Namespace, conf: Any) -> str | None:
+    """Return the reason why --force or --cell cannot be used. Raises the errors of the API database."""
+    if arguments.force and not arguments.consumer:
+        return "--force needs the id of a server."
+    if arguments.cell and arguments.consumer:
+        return "--cell cannot be combined with the id of a server."
+    if arguments.cell:
+        with _open_cells(conf) as cells:
+            if all(cell.uuid != arguments.cell for cell in cells.list_all()):
+                return f"There is no cell with the id {to_printable(arguments.cell)}."
+    return None
+
+
+@contextmanager
+def _open_cells(conf: Any) -> Iterator[Cells]:
+    """Open Compute's API database, which knows the cell of each server."""
+    from kilonova.cmd.support.database_actions import open_cells
+    from kilonova.conf import database_urls
+    from kilonova.db.schema_sync import require_api
+    from kilonova.sql import connectivity
+
+    api = database_urls.open_database(conf, "api_database")
     try:
-        _check_servers(arguments, conf, None, report)
+        with connectivity.translate_errors(api):
+            require_api(api)
+            with open_cells(conf, api) as cells:
+                yield cells
+    finally:
+        api.dispose()
+
+
+def _open_cloud(arguments: argparse.Namespace, conf: Any) -> Services:
+    from kilonova.cmd.support import operator_clients
+
+    try:
+        return "--only-database." if arguments.only_database else operator_clients.open_cloud(arguments, conf)
     except KilonovaError as error:
-        report.failure = error.text
-    return report.show(arguments.format)
+        return error
+
+
+def _check(
+    arguments: argparse.Namespace, conf: Any, database: Database | None, services: Services, report: AuditReport
+) -> None:
+    """Check the database if it is in use, and then compare with the servers. Raises what prevents either."""
+    from kilonova.sql import connectivity
+
+    if database is not None:
+        connectivity.wait(database, arguments.wait, report=config_options.print_notice)
+    with nullcontext() if database is None else connectivity.translate_errors(database):
+        if database is None or not _is_in_use(database, services):
+            database = None
+            report.notes.append("No database was checked: Placement's API does not use one of Kilonova's that is here.")
+        elif not (arguments.consumer or arguments.provider or arguments.cell):
+            _check_database(database, report)
+        if isinstance(services, KilonovaError):
+            raise services
+        if not isinstance(services, str):
+            _check_servers(arguments, conf, database, services, report)
+        elif report.codes == "kilonova" or arguments.only_database:
+            report.notes.append(f"Servers were not compared: {services}")
+        else:
+            report.failure = f"Servers were not compared: {services}"
+
+
+def _is_in_use(database: Database, services: Services) -> bool:
+    """Return False if the cloud's Placement is known to have another database. Raises the errors of the schema."""
+    from kilonova.clients.rest import RemoteForbidden, RemoteUnavailable
+    from kilonova.operate.placement import database_in_use
+    from kilonova.placement.store.db_sync import REVISIONS
+    from kilonova.sql import migrate
+
+    if not isinstance(services, str | KilonovaError):
+        revision = migrate.get_revision(database)
+        if revision in (None, migrate.INCOMPLETE) or migrate.is_openstack_revision(revision):
+            return False
+        with suppress(RemoteUnavailable, RemoteForbidden):  # a damaged database may be the cause
+            if not database_in_use.is_served_by(database, services.placement):
+                return False
+    migrate.require(database, REVISIONS)
+    return True
 
 
 def _create_report(arguments: argparse.Namespace) -> AuditReport:
@@ -214,24 +299,18 @@ def _check_database(database: Database, report: AuditReport) -> None:
         report.add(finding, lambda finding=finding: mend(finding), can=bool(finding.key))  # type: ignore[misc]
 
 
-def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database | None, report: AuditReport) -> None:
+def _check_servers(
+    arguments: argparse.Namespace, conf: Any, database: Database | None, services: CloudClients, report: AuditReport
+) -> None:
     """Compare servers with their allocations, and confirm each difference after a pause.
 
     Surplus allocations are deleted first, which makes room for missing ones.
     """
-    from kilonova.cmd.support import operator_clients
     from kilonova.operate import allocation_audit
     from kilonova.operate.placement import allocations_by_host, allocations_from_api
 
-    services = operator_clients.open_cloud(arguments, conf)
-    if isinstance(services, str):
-        text = f"Servers were not compared: {services}"
-        if report.codes == "kilonova":
-            report.notes.append(text)
-        else:
-            report.failure = text
-        return
-    cloud = allocation_audit.AllocationAuditor(services.servers, services.placement, timedelta(seconds=arguments.age))
+    age = timedelta(seconds=arguments.age)
+    cloud = allocation_audit.AllocationAuditor(services.servers, services.placement, age, force=arguments.force)
     if database is None:
         pages = allocations_from_api.iter_pages(services.placement_rest, services.compute)
     else:
@@ -239,8 +318,18 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database 
     first_pass = cloud.find_mismatches(pages)
     report.notes += _describe_coverage(first_pass, arguments.age)
     first_pass.suspects = [candidate for candidate in first_pass.suspects if _matches_filters(arguments, candidate)]
+    if arguments.cell:
+        first_pass.suspects = _filter_by_cell(conf, arguments.cell, first_pass.suspects)
     for suspect in _recheck(cloud, first_pass, arguments.pause):
         report.add(suspect.finding, lambda suspect=suspect: cloud.repair(suspect), can=cloud.can_repair(suspect))  # type: ignore[misc]
+
+
+def _filter_by_cell(conf: Any, cell: str, suspects: list[Mismatch]) -> list[Mismatch]:
+    from kilonova.db.queries import build_requests
+
+    with _open_cells(conf) as cells:
+        mappings = [build_requests.get_mapping(cells.api, suspect.consumer) for suspect in suspects]
+    return [row for row, mapping in zip(suspects, mappings, strict=True) if mapping and mapping.cell_uuid == cell]
 
 
 def _matches_filters(arguments: argparse.Namespace, suspect: Mismatch) -> bool:

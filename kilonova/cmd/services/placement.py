@@ -74,12 +74,14 @@ def run_action(arguments: argparse.Namespace) -> int:
     as_nova = getattr(arguments, "exit_codes", "kilonova") != "kilonova"
     action = _import_action(arguments.action)
     try:
-        try:
-            conf = _load_conf(arguments)
-        except PlacementDatabaseNotFound:
-            if not as_nova or arguments.only_database:
-                raise
-            return int(action.run_without_database(arguments, config_options.load(arguments)))  # a nova.conf has none
+        conf = _load_conf(arguments)
+        creates = arguments.action == "import" and arguments.state_dir is None
+        has_database = creates or conf.placement_database.connection or Path(conf.state_path, "placement.db").exists()
+        missing = None if has_database else PlacementDatabaseNotFound(path=conf.state_path)
+        if arguments.action in ("audit", "heal"):  # they also work through the API of another Placement
+            return int(action.run(arguments, conf, _load_conf(arguments, "compute"), missing))
+        if missing is not None:
+            raise missing
         return int(action.run(arguments, conf))
     except (KilonovaError, ConfigError) as error:
         print(f"kilonova: {error}", file=sys.stderr)
@@ -95,11 +97,8 @@ def _configure_db(parser: argparse.ArgumentParser) -> None:
             table_output.add_format_option(child)
 
 
-def _load_conf(arguments: argparse.Namespace) -> Any:
-    """Load Placement's configuration, or that of the cloud in a state directory.
-
-    Raises ConfigError or PlacementDatabaseNotFound.
-    """
+def _load_conf(arguments: argparse.Namespace, application: str = "placement") -> Any:
+    """Load the configuration files, or those of the cloud in a state directory. Raises ConfigError."""
     from kilonova.conf.load import load
 
     files, overrides = _list_config_files(arguments), {}
@@ -111,11 +110,8 @@ def _load_conf(arguments: argparse.Namespace) -> Any:
         path = state_dir.get_path(arguments)
         running = shlex.split((state_dir.read_process_info(path) or {}).get("config_options", ""))
         files, overrides = given or [Path(name) for name in running[1::2]], {"state_path": str(path / "databases")}
-    conf = load(files, overrides, application="placement", warn=False)
+    conf = load(files, overrides, application=application, warn=False)
     config_options.warn_of_unknown_options(arguments, conf)
-    creates = arguments.action == "import" and arguments.state_dir is None
-    if not (creates or conf.placement_database.connection or (Path(conf.state_path) / "placement.db").exists()):
-        raise PlacementDatabaseNotFound(path=conf.state_path)
     return conf
 
 

@@ -1,7 +1,7 @@
 """Compute and Placement clients for operator commands, found in the catalogue with admin credentials.
 
 The credentials are the first of these: --os-cloud, the clouds.yaml in --state-dir, the OS_* variables, and the
-configuration (`[service_user]` or `[keystone_authtoken]`).
+configuration (`[service_user]` or `[keystone_authtoken]`). `[placement] endpoint_override` replaces the catalogue.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ class CloudClients:
 def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
     """Return the cloud's clients, or a message if credentials, the identity service or an endpoint are missing.
 
+    conf: the configuration of Compute.
     Raises RemoteUnavailable if the credentials are rejected, and the errors of `credentials` if they are invalid.
     """
     for name in ("keystoneauth", "urllib3"):
@@ -49,14 +50,14 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
         if group is None:
             return "there are no credentials: name a cloud with --os-cloud, or set [keystone_authtoken]."
         tokens, transport = users.get_tokens(), users.create_transport(group)
-    region = arguments.region or (login.region if login else _get_configured_region(conf))
+    region = arguments.region or (login.region if login else conf.placement.region_name)
     interfaces = login.interfaces if login else _INTERFACES
 
-    def rest(kind: str) -> RestClient:
-        endpoint = build_endpoint_lookup(tokens, (kind,), interfaces=interfaces, region=region)
+    def rest(kind: str, override: str | None = None) -> RestClient:
+        endpoint = override or build_endpoint_lookup(tokens, (kind,), interfaces=interfaces, region=region)
         return RestClient(kind, endpoint, transport, tokens)
 
-    compute, placement = rest("compute"), rest("placement")
+    compute, placement = rest("compute"), rest("placement", conf.placement.endpoint_override)
     try:
         compute.url("")
         placement.url("")
@@ -67,8 +68,3 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
             raise
         return error.text
     return CloudClients(HttpServers(compute), HttpPlacement(placement), compute, placement)
-
-
-def _get_configured_region(conf: Any) -> str | None:
-    """Return the region in which Compute looks for Placement. Placement's own configuration has no such option."""
-    return conf.placement.region_name if "region_name" in conf.placement else None

@@ -44,6 +44,11 @@ def translate_arguments(monkeypatch: pytest.MonkeyPatch, *words: str) -> list[st
             "heal_allocations --max-count 5 --instance=i --dry-run --skip-port-allocations",
             "placement heal --exit-codes heal_allocations --check missing --max-count 5 --consumer i --dry-run",
         ),
+        (
+            "heal_allocations --force --instance i",
+            "placement heal --exit-codes heal_allocations --check missing --force --check host --check amount"
+            " --consumer i",
+        ),
         ("sync_aggregates --verbose", "aggregates sync"),
     ],
 )
@@ -51,7 +56,9 @@ def test_nova_manage_arguments_are_translated(monkeypatch: pytest.MonkeyPatch, w
     assert translate_arguments(monkeypatch, *words.split()) == ours.split()
 
 
-@pytest.mark.parametrize("words", ["--max-count 0", "--max-count=many", "--max-count", "--cell c", "--force"])
+@pytest.mark.parametrize(
+    "words", ["--max-count 0", "--max-count=many", "--max-count", "--cell c --instance i", "--force"]
+)
 def test_options_that_cannot_be_used_end_with_127_and_a_sentence(
     words: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

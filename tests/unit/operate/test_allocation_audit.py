@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +19,7 @@ from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.operate.allocation_audit import AllocationAuditor, Mismatch
 from kilonova.operate.placement import allocations_by_host
+from kilonova.operate.placement.database_in_use import is_served_by
 from kilonova.placement.app import make_app
 from kilonova.sql.engine import Database
 from tests.databases import create_sqlite
@@ -307,3 +309,32 @@ def test_a_server_that_is_gone_by_the_second_look_is_not_said(scene: AuditHarnes
     del scene.nova.servers[server]
     assert len(looked.suspects) == 1
     assert list(cloud.confirm(looked.suspects)) == []
+
+
+def test_a_forced_repair_keeps_dedicated_cpus_and_what_is_held_on_child_providers(scene: AuditHarness) -> None:
+    root, card, server = scene.hosts["one"], ids.new_uuid(), scene.server()
+    stock, generation = scene.placement.get_inventory(root)
+    scene.placement.set_inventory(root, stock | {"PCPU": {"total": 8}}, generation)
+    scene.placement.set_inventory(card, {"FPGA": {"total": 1}}, scene.placement.ensure_provider(card, "card", root))
+    wrong = {root: {"resources": {"PCPU": 1, "MEMORY_MB": 1}}, card: {"resources": {"FPGA": 1}}}
+    scene.placement.put_allocations(server, wrong, "p", "u", generation=None)
+    assert [replace(scene.cloud(), force=True).repair(suspect) for suspect in scene.suspects()] == [""]
+    assert scene.held(server) == {root: {"PCPU": 2, "MEMORY_MB": 512, "DISK_GB": 10}, card: {"FPGA": 1}}
+
+
+@pytest.mark.parametrize(
+    ("change", "served"),
+    [
+        (lambda rows: rows, True),
+        (lambda rows: rows[1:], False),
+        (lambda rows: [*rows, {"uuid": "new", "generation": 0}], False),
+        (lambda rows: [row | {"generation": row["generation"] + 1} for row in rows], False),
+    ],
+)
+def test_an_outdated_copy_is_told_from_a_database_that_changes(scene: AuditHarness, change: Any, served: bool) -> None:
+    def list_providers() -> list[Any]:
+        rows = scene.placement.list_providers()
+        scene.holds(ids.new_uuid(), FITS)
+        return list(change(rows))
+
+    assert is_served_by(scene.database, Mock(list_providers=list_providers)) == served
