@@ -11,7 +11,7 @@ import msgspec
 
 from kilonova.bus.guest_commands import CommandId, Destroy, guest_destroy
 from kilonova.cells import group_hosts
-from kilonova.compute.accelerators import get_profile_name
+from kilonova.compute.accelerators import get_port_profiles, has_devices
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, states
 from kilonova.core.context import Context
@@ -150,7 +150,7 @@ def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
         unshelve.delete_image(api, server)
         owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
         disks.release(api, owner, run.subject, block_devices.list_for_server(database, run.subject))
-        if get_profile_name(server.flavor.get("extra_specs") or {}) is not None:
+        if has_devices(server) or (spec is not None and get_port_profiles(spec.requested_networks)):
             accelerators.delete_bound(api, run.subject)
     share_access.release(api, database, run.subject)
     api.placement.delete_allocations(run.subject)

@@ -145,13 +145,16 @@ class Project:
         wait_long(lambda: manila.send("DELETE", path).status_code == 404, explain=lambda: manila.get(path))
 
     def new_accelerator_flavor(self, *amounts):
-        """Return a flavor with a new device profile, which has a group of Cyborg's fake devices for each amount."""
+        return self.new_flavor({"accel:device_profile": self.new_device_profile(*amounts)})
+
+    def new_device_profile(self, *amounts):
+        """Return the name of a new device profile, which has a group of Cyborg's fake devices for each amount."""
         name, cyborg = f"profile-{uuid.uuid4().hex[:8]}", self.admin.accelerator
         groups = [{"resources:FPGA": str(amount), "trait:CUSTOM_FAKE_DEVICE": "required"} for amount in amounts]
         cyborg.post("/device_profiles", [{"name": name, "groups": groups}])
         self._undo.callback(cyborg.delete, f"/device_profiles?value={name}")
         self.profiles[name] = sum(amounts)
-        return self.new_flavor({"accel:device_profile": name})
+        return name
 
     def new_flavor(self, specs=None, **sizes):
         sizes = {"vcpus": 1, "ram": 128, "disk": 1} | sizes

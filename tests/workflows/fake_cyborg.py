@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any
+from unittest import mock
 from urllib.parse import parse_qs
 
+from kilonova.clients.network import HttpNetwork
 from kilonova.core import ids, json
 
 Doc = dict[str, Any]
@@ -36,6 +38,7 @@ class Cyborg:
     refuses: set[str] = field(default_factory=set)
     instant: bool = False
     attach_handles: int = 16
+    handle_type: str = "PCI"
 
     def __call__(self, environ: Doc, start_response: Callable[..., Any]) -> Iterable[bytes]:
         raw = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
@@ -134,7 +137,7 @@ class Cyborg:
         events = []
         for arq in self.binding:
             failed = arq["device_rp_uuid"] in self.refuses
-            handle = {} if failed else {"attach_handle_type": "PCI", "attach_handle_info": ADDRESS}
+            handle = {} if failed else {"attach_handle_type": self.handle_type, "attach_handle_info": ADDRESS}
             arq |= {"state": "BindFailed" if failed else "Bound"} | handle
             events.append(
                 {
@@ -157,6 +160,14 @@ class Cyborg:
                         place = (arq["device_rp_uuid"], key.removeprefix("resources:"))
                         found[place] = found.get(place, 0) + 1
         return {(server, provider, kind, amount) for (provider, kind), amount in found.items()}
+
+
+def ports_with_profiles(profiles: dict[str, str]) -> Any:
+    """Return a context manager in which ports show a `device_profile`, which the embedded network service lacks."""
+    show = HttpNetwork.show_port
+    return mock.patch.object(
+        HttpNetwork, "show_port", lambda network, port: show(network, port) | {"device_profile": profiles.get(port)}
+    )
 
 
 def _of(arq: Doc, server: str | None) -> bool:

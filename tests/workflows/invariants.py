@@ -9,11 +9,12 @@ from typing import Any, Final
 import msgspec
 import sqlalchemy as sa
 
-from kilonova.compute.accelerators import get_profile_name
+from kilonova.compute.accelerators import has_devices
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.storage import volume_backed_snapshot
 from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADATA_KEY
 from kilonova.core import json, states
+from kilonova.core.pci.ports import get_arq
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import block_devices, build_requests, host_recoveries, migrations, quota_usage, servers, shares
@@ -161,8 +162,12 @@ def assert_stable(
         (migration, *one[1:]) for migration, server in originals.items() for one in _needed(cloud, server)
     } | {one for server in on_hosts for one in (*_needed(cloud, server), *cloud.cyborg.used_by(server.uuid))}
     assert {arq["instance_uuid"] for arq in cloud.cyborg.arqs.values()} == {
-        server.uuid for server in on_hosts if get_profile_name(server.flavor.get("extra_specs") or {})
+        server.uuid for server in on_hosts if has_devices(server)
     }
+    named = [row[0].get("arq_uuid") for row in _rows(cloud, "network", sa.select(PORTS.c.binding_profile))]
+    stored = [get_arq(vif) for server in on_hosts for vif in server.network_info if "accelerator" in vif["vnic_type"]]
+    assert sorted(filter(None, named)) == sorted(stored), "the ports name other ARQs than their servers"
+    assert set(stored) <= cloud.cyborg.arqs.keys()
     assert all(arq["state"] == "Bound" for arq in cloud.cyborg.arqs.values())
     assert is_usage_consistent(cloud)
     members = set(_rows(cloud, "api", sa.select(api_schema.instance_group_member.c.instance_uuid)))

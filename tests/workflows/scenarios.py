@@ -27,6 +27,7 @@ from kilonova.db.queries import servers
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
 from kilonova.workflows.engine.step import NOTHING, Done, Step
 from tests.workflows.cloud import Cloud
+from tests.workflows.fake_cyborg import ports_with_profiles
 from tests.workflows.harness import Crash, Faults, When
 from tests.workflows.invariants import assert_stable, volumes
 
@@ -42,7 +43,8 @@ PROFILE: Final = {
         {"resources:PGPU": "1", "trait:CUSTOM_FAST": "forbidden"},
     ],
 }
-"""The device profile that `add_accelerators` creates."""
+NIC_PROFILE: Final = {"name": "nic", "groups": [{"resources:FPGA": "1"}]}
+"""The device profiles that `add_accelerators` creates: for the flavor `fpga`, and for ports."""
 
 
 def boot(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
@@ -214,17 +216,25 @@ def add_accelerators(cloud: Cloud) -> Cloud:
             generation = placement.ensure_provider(card, f"{host['name']}_{kind}", host["uuid"])
             generation = placement.set_inventory(card, {kind: {"total": total}}, generation)
             placement.set_traits(card, traits, generation)
-    cloud.cyborg.profiles = [PROFILE]
+    cloud.cyborg.profiles = [PROFILE, NIC_PROFILE]
     values = {"name": "fpga", "flavorid": "fpga", "memory_mb": 128, "vcpus": 1, "root_gb": 1}
     made = flavors.create(cloud.api, values)
     flavors.set_specs(cloud.api, made, {"accel:device_profile": "crypto"})
     return cloud
 
 
-def port(cloud: Cloud) -> str:
+def boot_with_accelerator_ports(cloud: Cloud, count: int = 1, **values: Any) -> str:
+    """Request a server with ports that have the device profile `nic`."""
+    ports = [port(cloud, **{"binding:vnic_type": "accelerator-direct"}) for _ in range(count)]
+    with ports_with_profiles(dict.fromkeys(ports, "nic")):
+        return boot(cloud, networks=[{"port": made} for made in ports], **values)[0]
+
+
+def port(cloud: Cloud, **fields: Any) -> str:
     """A port of the user's own, on the private network."""
     (private,) = (net for net in cloud.network.list_networks() if net["name"] == "private")
-    return str(cloud.network.create_port({"network_id": private["id"], "tenant_id": cloud.context.project_id})["id"])
+    owner = {"network_id": private["id"], "tenant_id": cloud.context.project_id}
+    return str(cloud.network.create_port(owner | fields)["id"])
 
 
 def guaranteed_port(cloud: Cloud) -> str:

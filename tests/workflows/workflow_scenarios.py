@@ -31,6 +31,7 @@ from tests.workflows.scenarios import (
     attach_interface,
     attach_share,
     boot,
+    boot_with_accelerator_ports,
     booted,
     change_password,
     create_backup,
@@ -128,6 +129,18 @@ def _accelerators(cloud: Cloud) -> str:
 
 def _create_accelerated(cloud: Cloud, _server: str) -> str:
     return boot(cloud, flavor_ref="fpga", networks="none")[0]
+
+
+def _create_with_accelerator_port(cloud: Cloud, _server: str) -> str:
+    """The flavor has a device profile too, and the guest does not start on the first host."""
+    cloud.failing_spawns = 1
+    return boot_with_accelerator_ports(cloud, flavor_ref="fpga")
+
+
+def _server_with_accelerator_port(cloud: Cloud) -> str:
+    server = boot_with_accelerator_ports(add_accelerators(cloud))
+    cloud.run()
+    return server
 
 
 def server_on_a_volume(cloud: Cloud) -> str:
@@ -251,6 +264,10 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
         "create without a host", states.ERROR, prepare=_no_server, start=_create_without_host, workflows=("boot",),
     ),
     Scenario("build_with_accelerators", states.ACTIVE, prepare=_accelerators, start=_create_accelerated, fails=_ERROR),
+    Scenario("create with an accelerator port", states.ACTIVE, prepare=_accelerators,
+          start=_create_with_accelerator_port, fails=_ERROR, workflows=("build_with_accelerators",)),
+    Scenario("delete with an accelerator port", None, prepare=_server_with_accelerator_port, start=remove, again=True,
+          workflows=("delete",)),
     Scenario("delete", None, start=remove, again=True),
     Scenario("delete without a host", None, prepare=_no_server, after=("create without a host",), start=remove,
           again=True, workflows=("delete",)),

@@ -198,7 +198,7 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
         security_groups=tuple(groups),
         requested_networks=tuple(interfaces),
         pci_requests=(*ports.list_requests(interfaces, flavor.extra_specs, boot_image.properties), *pci_requests),
-        requested_resources=profile_groups,
+        requested_resources=(*profile_groups, *accelerators.fetch_port_groups(api, ctx, interfaces)),
     )
     template = _build_template(api, ctx, request, flavor, boot_image, devices, key)
     return _store(api, ctx, request, spec, template, devices, most)

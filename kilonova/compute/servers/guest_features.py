@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.compute import hosts
-from kilonova.compute.accelerators import get_profile_name
+from kilonova.compute import accelerators, hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
@@ -50,14 +49,6 @@ def get_hw_setting(server: Server, key: str) -> Any:
     return server.system_metadata.get("image_" + key.replace(":", "_", 1)) if value is None else value
 
 
-def _has_accelerator_ports(_api: ApiContext, server: Server) -> bool:
-    return any(vif["vnic_type"].startswith("accelerator-direct") for vif in server.network_info)
-
-
-def _has_accelerators(api: ApiContext, server: Server) -> bool:
-    return _has_accelerator_ports(api, server) or get_profile_name(server.flavor.get("extra_specs") or {}) is not None
-
-
 def _has_shares(api: ApiContext, server: Server) -> bool:
     return server.host is not None and bool(
         shares.list_for_server(hosts.get_cell(api, server.host).database, server.uuid)
@@ -79,8 +70,10 @@ def _has_unmovable_tpm(api: ApiContext, server: Server) -> bool:
 
 UNMOVABLE_PCI_DEVICES: Final = Feature("PCI devices whose alias is not live_migratable", _has_unmovable_pci_devices)
 VTPM: Final = Feature("an emulated TPM", lambda _api, server: get_hw_setting(server, "hw:tpm_version") is not None)
-ACCELERATOR_PORTS: Final = Feature("ports with accelerators", _has_accelerator_ports)
-ACCELERATORS: Final = Feature("accelerators", _has_accelerators)
+ACCELERATOR_PORTS: Final = Feature(
+    "ports with accelerators", lambda _api, server: accelerators.has_port_devices(server)
+)
+ACCELERATORS: Final = Feature("accelerators", lambda _api, server: accelerators.has_devices(server))
 ENCRYPTED_MEMORY: Final = Feature(
     "encrypted memory", lambda _api, server: is_true(get_hw_setting(server, "hw:mem_encryption"))
 )

@@ -12,6 +12,12 @@ from kilonova.core.pci.requests import PciRequest, get_affinity_policy
 
 VNIC_TYPES: Final = {"direct": None, "macvtap": None, "direct-physical": "type-PF", "vdpa": "type-VDPA"}
 """The values of `binding:vnic_type` that need a PCI function, each with the type of device that it insists on."""
+ACCELERATOR_VNIC_TYPES: Final = ("accelerator-direct", "accelerator-direct-physical")
+"""The values of `binding:vnic_type` whose function comes from Cyborg, through the port's `device_profile`."""
+ALL_VNIC_TYPES: Final = (*VNIC_TYPES, *ACCELERATOR_VNIC_TYPES)
+ARQ_KEY: Final = "arq_uuid"
+"""Binding profile key that names the accelerator request (ARQ) which holds the port's function."""
+_ARQ_KEYS: Final = (ARQ_KEY, "pci_slot", "physical_network")
 DEVICE_PROFILE_KEY: Final = "kilonova_device"
 """Binding profile key that lists the keys of a claimed function. An administrator's own `pci_slot` comes without it."""
 
@@ -67,10 +73,23 @@ def describe_device(offered: AssignableDevice, parent_mac: str | None) -> Profil
     return entries | {DEVICE_PROFILE_KEY: sorted(entries)}
 
 
+def describe_arq(arq: Mapping[str, Any]) -> Profile:
+    """Return the binding profile entries of the function that a bound ARQ holds, as Nova writes them."""
+    handle = arq["attach_handle_info"]
+    address = "{domain:0>4}:{bus:0>2}:{device:0>2}.{function}".format_map(handle).lower()
+    return {ARQ_KEY: arq["uuid"], "pci_slot": address, "physical_network": handle.get("physical_network")}
+
+
+def get_arq(vif: Mapping[str, Any]) -> str | None:
+    """Return the id of the ARQ that holds the function of a stored interface, if it has one."""
+    return vif["profile"].get(ARQ_KEY) if vif["vnic_type"] in ACCELERATOR_VNIC_TYPES else None
+
+
 def get_device(profile: Mapping[str, Any] | None) -> Profile:
-    """Return the entries of the claimed function in a binding profile; empty if it has none."""
-    keys = (*(profile or {}).get(DEVICE_PROFILE_KEY, ()), DEVICE_PROFILE_KEY)
-    return {key: value for key, value in (profile or {}).items() if key in keys}
+    """Return the entries of the function that a host has claimed or Cyborg has bound, in a binding profile."""
+    profile = profile or {}
+    keys = (*profile.get(DEVICE_PROFILE_KEY, ()), DEVICE_PROFILE_KEY, *(_ARQ_KEYS if ARQ_KEY in profile else ()))
+    return {key: value for key, value in profile.items() if key in keys}
 
 
 def with_device(profile: Mapping[str, Any] | None, device: Profile) -> Profile:

@@ -65,13 +65,13 @@ def _lacks_mediated_device(spec: GuestSpec) -> bool:
 
 
 def _lacks_pci_device(vif: Vif) -> bool:
-    return vif.vnic_type != "normal" and not (vif.vnic_type in ports.VNIC_TYPES and vif.pci_slot)
+    return vif.vnic_type != "normal" and not (vif.vnic_type in ports.ALL_VNIC_TYPES and vif.pci_slot)
 
 
 # fmt: off
 ABSENT: Final = (
-    Absent("hardware ports other than SR-IOV and vDPA functions", "binding:vnic_type",
-           "a port's vnic_type is none of normal, direct, direct-physical, macvtap and vdpa, or it has no function",
+    Absent("hardware ports other than SR-IOV, vDPA and accelerator functions", "binding:vnic_type",
+           f"a port's vnic_type is none of normal, {', '.join(ports.ALL_VNIC_TYPES)}, or it has no function",
            lambda spec: any(map(_lacks_pci_device, spec.vifs)), of_devices=True),
     Absent("Intel TDX", "", "the model of memory encryption is intel-tdx",
            lambda spec: get_encryption_model(spec) == "intel-tdx"),

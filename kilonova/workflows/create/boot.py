@@ -29,7 +29,7 @@ from kilonova.bus.notification_payloads import ErrorFault
 from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import CELL0
 from kilonova.clients.placement import ConsumerConflict
-from kilonova.compute.accelerators import get_profile_name
+from kilonova.compute.accelerators import get_port_profiles, get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.conductor_wakeup import wake
@@ -279,7 +279,7 @@ def _create_build_workflow(
     has_volumes: bool,
 ) -> NewWorkflow:
     """Return the workflow that builds a server on its selected hosts."""
-    profile = get_profile_name(spec.flavor.extra_specs)
+    profile, port_profiles = get_profile_name(spec.flavor.extra_specs), get_port_profiles(spec.requested_networks)
     params = Build(
         selections,
         interfaces=spec.requested_networks,
@@ -287,7 +287,8 @@ def _create_build_workflow(
         sealed_password=sealed,
         group=None if spec.group is None else spec.group.uuid,
         device_profile=profile or "",
-        project_id=server.project_id if profile else "",
+        port_profiles=port_profiles,
+        project_id=server.project_id if profile or port_profiles else "",
         has_volumes=has_volumes,
     )
     order = ActionRecord(
@@ -295,7 +296,7 @@ def _create_build_workflow(
     )
     return NewWorkflow(
         id=get_build_id(run.id, server.uuid),
-        name="build" if profile is None else WITH_ACCELERATORS,
+        name=WITH_ACCELERATORS if profile or port_profiles else "build",
         subject=server.uuid,
         params=params,
         context=run.ctx.to_message(),

@@ -17,6 +17,7 @@ from kilonova.compute.servers.network import network_info
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import get_providers
+from kilonova.core.pci.ports import describe_arq
 from kilonova.core.scheduling.port_resources import with_allocation
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import ServerExtra
@@ -75,10 +76,11 @@ def _list_steps() -> tuple[Step[Build, BuildState], ...]:
         Step(
             "accelerators",
             bind_accelerators,
-            lambda api, run: accelerators.release(api, run, run.params.device_profile),
-            why="Only with a device profile. Devices are bound to the provider that the claim has chosen.",
+            lambda api, run: accelerators.release(api, run, _get_profiles(run)),
+            why="Only with a device profile. Devices are bound to the provider that the claim has chosen, and before "
+            "the ports, whose bindings name them.",
             tries=TRIES,
-            only_with="device_profile",
+            only_with="device_profile port_profiles",
         ),
         Step(
             "networking",
@@ -189,8 +191,13 @@ def _update_server(connection: Connection, uuid: str, values: dict[str, Any]) ->
 
 
 def bind_accelerators(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
-    """Bind the devices of the flavor's device profile on the claimed host."""
-    return accelerators.bind(api, run, run.params.device_profile, run.params.project_id, _get_selection(run))
+    """Bind the devices of the flavor's and the ports' device profiles on the claimed host."""
+    return accelerators.bind(api, run, _get_profiles(run), run.params.project_id, _get_selection(run))
+
+
+def _get_profiles(run: BuildRun) -> accelerators.Profiles:
+    of_flavor = {accelerators.FLAVOR: run.params.device_profile} if run.params.device_profile else {}
+    return of_flavor | run.params.port_profiles
 
 
 # -- networking ----------------------------------------------------------------------------------------------------
@@ -207,10 +214,14 @@ def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     if any(entry.get("resource_request") for entry in interfaces):
         mappings = json.loads(_get_selection(run).allocation_request)["mappings"]
         interfaces = [with_allocation(entry, mappings) for entry in interfaces]
+    devices = {arq["port"]: describe_arq(arq) for arq in run.state.arqs if "port" in arq}
     if any("pci_request" in entry for entry in interfaces):
         extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
-        devices = port_devices.choose(api, run, server, interfaces, _get_selection(run), extra.pci_requests)
+        devices |= port_devices.choose(api, run, server, interfaces, _get_selection(run), extra.pci_requests)
+    if devices:
         interfaces = [entry | {"device": devices.get(entry["port"], {})} for entry in interfaces]
+    if user_ports := [entry["port"] for entry in interfaces if entry["port"]]:
+        run.on_lease_lost(lambda: ports.rebind(api, run, user_ports))
     created: list[str] = []
     run.on_lease_lost(lambda: ports.delete_unused(api, created, run.state.vifs), at_end=True)
     user = run.ctx.with_token(user_token.get(api, run))
@@ -245,8 +256,8 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> S
     selection = _get_selection(run)
     if extra.trusted_certs and server.strict_hardware:
         guest = msgspec.structs.replace(guest, trusted_certs=tuple(extra.trusted_certs))
-    if run.state.arqs:
-        guest = msgspec.structs.replace(guest, accelerators=run.state.arqs)
+    if of_flavor := tuple(arq for arq in run.state.arqs if "port" not in arq):
+        guest = msgspec.structs.replace(guest, accelerators=of_flavor)
     device_providers: dict[str, list[str]] = {}
     if guest.pci_requests:
         device_providers = get_providers(

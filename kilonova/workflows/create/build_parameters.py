@@ -32,7 +32,8 @@ class Build(msgspec.Struct, frozen=True, omit_defaults=True):
     sealed_password: the guest's administrator password, encrypted.
     password: the same in plain text, only in workflows started by release 0.1.0.
 
-    device_profile, project_id: set only for servers with accelerators.
+    device_profile, port_profiles, project_id: set only for servers with accelerators. The first is the flavor's device
+        profile; the second has those of ports, by port id.
     """
 
     selections: tuple[Selection, ...]
@@ -42,6 +43,7 @@ class Build(msgspec.Struct, frozen=True, omit_defaults=True):
     password: str | None = None
     group: str | None = None
     device_profile: str = ""
+    port_profiles: dict[str, str] = {}
     project_id: str = ""
     has_volumes: bool = True
 
@@ -52,7 +54,7 @@ class BuildState(msgspec.Struct, frozen=True, omit_defaults=True):
     vifs: the server's network interfaces.
     disks: its disks, in the form that the agent receives.
     attachments: ids of its volume attachments.
-    arqs: its bound accelerator requests.
+    arqs: its bound accelerator requests. That of a port has the key `port`.
     """
 
     vifs: tuple[dict[str, Any], ...] = ()

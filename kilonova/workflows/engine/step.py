@@ -292,7 +292,7 @@ class Step(Generic[Params, State]):
     saves a commit, because it shares the transaction of the previous step, or the one that claims the workflow. The
     step's task_state is then skipped. It cannot be combined with `event` or `notifies`.
 
-    only_with: the name of a parameter. A workflow in which that parameter is empty or false does not have the step.
+    only_with: space-separated names of parameters. A workflow in which all are empty or false does not have the step.
     """
 
     name: str
@@ -381,7 +381,8 @@ class Workflow(Generic[Params, State]):
         if any(former in names or present not in names for former, present in self.former_steps.items()):
             raise ValueError(f"workflow {self.name}: former_steps must map names that are gone to present steps")
         for step in (step for step in steps if step.only_with):
-            if step.only_with not in getattr(self.params, "__struct_fields__", ()) or step.name == self.last_return:
+            fields = getattr(self.params, "__struct_fields__", ())
+            if not set(step.only_with.split()) <= set(fields) or step.name == self.last_return:
                 raise ValueError(f"workflow {self.name}: {step.name} needs a parameter, and cannot be last_return")
 
     def get_step_name(self, stored: str) -> str:

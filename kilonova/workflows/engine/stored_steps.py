@@ -70,7 +70,7 @@ class Plans:
         if not optional:
             return plan
         params: dict[str, Any] = json.loads(row.params)
-        key = row.name, frozenset(step.name for step in optional if not params.get(step.only_with))
+        key = row.name, frozenset(step.name for step in optional if not any(map(params.get, step.only_with.split())))
         if key not in self._shortened:
             self._shortened[key] = state_machine.flatten(plan.workflow, without=key[1])
         return self._shortened[key]

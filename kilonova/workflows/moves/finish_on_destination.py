@@ -109,12 +109,14 @@ def _bind_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
     profile = _get_device_profile(run)
     if profile is None:
         return None
-    return accelerators.bind(api, run, profile, get_server(api, run).project_id, get_selection(run))
+    return accelerators.bind(
+        api, run, {accelerators.FLAVOR: profile}, get_server(api, run).project_id, get_selection(run)
+    )
 
 
 def _release_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
     profile = _get_device_profile(run)
-    return None if profile is None else accelerators.release(api, run, profile)
+    return None if profile is None else accelerators.release(api, run, {accelerators.FLAVOR: profile})
 
 
 def release_source_accelerators(api: ApiContext, run: MoveRun, *, restorable: bool = False) -> None:

@@ -1,5 +1,7 @@
 """The step `accelerators` of a build: creates accelerator requests (ARQs) and binds them to the claimed providers.
 
+The flavor's profile and those of ports are bound together, because Cyborg accepts one binding for each server.
+
 A retried step finds bound ARQs by their server, but unbound ARQs name no server. So the step first saves the ids of the
 existing unbound ARQs, then creates its own and saves their ids. If the conductor dies in between, the conductor that
 takes over deletes the ARQs that have appeared since the first save and stay unbound.
@@ -8,17 +10,19 @@ takes over deletes the ARQs that have appeared since the first save and stay unb
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 from kilonova.clients.accelerators import BOUND, FAILED, INITIAL, Binding
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteInvalid, RemoteNotFound
-from kilonova.compute.accelerators import format_requester_id
+from kilonova.compute.accelerators import format_requester_id, get_profile_name, list_arqs_of_deleted_ports
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.core.pci.ports import get_arq
 from kilonova.core.scheduling.request_spec import Selection
+from kilonova.core.server import Server
 from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked
 
 LOG = logging.getLogger(__name__)
@@ -31,14 +35,19 @@ SHORT_POLL_S: Final = 1.0
 ABANDONED_AFTER_S: Final = 30.0
 """An ARQ that stays unbound for so long is orphaned, because a build binds its ARQs at once."""
 
+FLAVOR: Final = ""
+Profiles = Mapping[str, str]
+"""The names of a server's device profiles, by the id of their port. That of the flavor has the key `FLAVOR`."""
+
+_FUNCTION_HANDLES: Final = ("PCI", "TEST_PCI")  # the second is from Cyborg's fake driver
 _CREATED, _UNBOUND_BEFORE, _SUSPECTS = "arqs", "arqs_before", "arqs_stray"  # notes
 _PROVIDERS: Final = "arqs_providers"  # note
 
 
 class AcceleratorsMissing(Conflict):
-    """The server's flavor needs accelerators, but none is bound to it, so its guest cannot start."""
+    """The server's flavor or one of its ports needs an accelerator that is not bound, so its guest cannot start."""
 
-    code, message = "accelerators_missing", "The accelerator service lists no accelerators for server {server}."
+    code, message = "accelerators_missing", "The accelerator service lists no accelerators for {owner}."
 
 
 class AcceleratorsNotBound(KilonovaError):
@@ -47,26 +56,27 @@ class AcceleratorsNotBound(KilonovaError):
     status, code, message = 500, "accelerators_not_bound", "Build failed: accelerator requests {arqs} {why}."
 
 
-def bind(api: ApiContext, run: AnyRun, profile: str, project: str, selection: Selection) -> Outcome[Any]:
-    """Bind the devices of a device profile to the server on the chosen host, and wait until all are bound."""
+def bind(api: ApiContext, run: AnyRun, profiles: Profiles, project: str, selection: Selection) -> Outcome[Any]:
+    """Bind the devices of device profiles to the server on the chosen host, and wait until all are bound."""
     requests = api.accelerators.list_requests(run.subject)
     if not requests:
         created = run.notes.get(_CREATED)
         if created is None:
-            pause = _remove_orphans(api, run, profile)
+            pause = _remove_orphans(api, run, profiles)
             if pause is not None:
                 return pause
-            created = _create(api, run, profile)
+            created = _create(api, run, profiles)
         requests = _start_binding(api, run, created, project, selection)
     return _check_binding(api, run, requests)
 
 
-def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
+def release(api: ApiContext, run: AnyRun, profiles: Profiles) -> Outcome[Any]:
     """Delete the server's ARQs, including unbound and orphaned ones."""
-    api.accelerators.delete_for_server(run.subject)
-    for arq in run.notes.get(_CREATED) or ():
-        api.accelerators.delete_request(arq["uuid"])
-    pause = None if _CREATED in run.notes else _remove_orphans(api, run, profile)
+    if created := run.notes.get(_CREATED):  # by id: another conductor may have bound those of the next host already
+        _delete_each(api, [arq["uuid"] for arq in created])
+    else:
+        api.accelerators.delete_for_server(run.subject)
+    pause = None if _CREATED in run.notes else _remove_orphans(api, run, profiles)
     if pause is None and (_CREATED in run.notes or _UNBOUND_BEFORE in run.notes):
         run.note(_UNBOUND_BEFORE, None)
         run.note(_CREATED, None)
@@ -86,22 +96,27 @@ def restore(api: ApiContext, run: AnyRun, profile: str, project: str, node: str)
         return None
     request = json.dumps({"mappings": run.notes[_PROVIDERS]}).decode()
     try:
-        outcome = bind(api, run, profile, project, Selection("", node, "", "", request))
+        outcome = bind(api, run, {FLAVOR: profile}, project, Selection("", node, "", "", request))
     except AcceleratorsNotBound as error:
         LOG.warning("Server %s does not get its accelerators on %s back: %s", run.subject, node, error.text)
         return None
     return outcome if isinstance(outcome, Parked) else None
 
 
-def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
-    """Return the ARQs that are bound to a server, in the form that hypervisor drivers receive.
+def describe_bound(api: ApiContext, server: Server) -> list[dict[str, Any]]:
+    """Return the ARQs that are bound to a server for its flavor, in the form that hypervisor drivers receive.
 
-    Raises AcceleratorsMissing if there are none.
+    Raises AcceleratorsMissing if there are none, or if a port has lost its ARQ: another server may have its function.
     """
-    requests = api.accelerators.list_requests(server)
-    if not requests:
-        raise AcceleratorsMissing(server=server)
-    return [_describe(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]
+    requests = {arq["uuid"]: arq for arq in api.accelerators.list_requests(server.uuid)}
+    for vif in server.network_info:
+        if (arq := get_arq(vif)) and requests.pop(arq, None) is None:
+            raise AcceleratorsMissing(owner=f"port {vif['id']} of server {server.uuid}")
+    if get_profile_name(server.flavor.get("extra_specs") or {}) is None:
+        return []
+    if not (of_flavor := requests.keys() - set(list_arqs_of_deleted_ports(server))):
+        raise AcceleratorsMissing(owner=f"server {server.uuid}")
+    return [_describe(requests[arq]) for arq in sorted(of_flavor)]
 
 
 def delete_bound(api: ApiContext, server: str) -> None:
@@ -112,13 +127,15 @@ def delete_bound(api: ApiContext, server: str) -> None:
         return
 
 
-def _create(api: ApiContext, run: AnyRun, profile: str) -> list[Doc]:
-    run.note(_UNBOUND_BEFORE, sorted(_list_unbound(api, profile)))
+def _create(api: ApiContext, run: AnyRun, profiles: Profiles) -> list[Doc]:
+    run.note(_UNBOUND_BEFORE, sorted(_list_unbound(api, profiles)))
     unrecorded: list[str] = []
     run.on_lease_lost(partial(_delete_each, api, unrecorded))
-    created = api.accelerators.create_requests(profile)
-    unrecorded += [arq["uuid"] for arq in created]
-    recorded = [{"uuid": arq["uuid"], "group": arq["device_profile_group_id"]} for arq in created]
+    recorded: list[Doc] = []
+    for port, profile in profiles.items():
+        created, owner = api.accelerators.create_requests(profile), {"port": port} if port else {}
+        unrecorded += [arq["uuid"] for arq in created]
+        recorded += [{"uuid": arq["uuid"], "group": arq["device_profile_group_id"], **owner} for arq in created]
     run.note(_CREATED, recorded)
     unrecorded.clear()  # from here on the conductor that adopts the build finds them in the note
     return recorded
@@ -129,23 +146,23 @@ def _delete_each(api: ApiContext, arqs: list[str]) -> None:
         api.accelerators.delete_request(arq)
 
 
-def _list_unbound(api: ApiContext, profile: str) -> set[str]:
-    """Return the ids of a device profile's ARQs that are not bound to any server."""
+def _list_unbound(api: ApiContext, profiles: Profiles) -> set[str]:
+    """Return the ids of the device profiles' ARQs that are not bound to any server."""
     return {
         arq["uuid"]
         for arq in api.accelerators.list_requests()
-        if arq["device_profile_name"] == profile and arq["state"] == INITIAL and not arq.get("instance_uuid")
+        if arq["device_profile_name"] in profiles.values() and arq["state"] == INITIAL and not arq.get("instance_uuid")
     }
 
 
-def _remove_orphans(api: ApiContext, run: AnyRun, profile: str) -> Parked | None:
+def _remove_orphans(api: ApiContext, run: AnyRun, profiles: Profiles) -> Parked | None:
     """Delete the accelerator requests (ARQs) that an interrupted call of this step created but did not record.
 
     Returns a wait (`Parked`) while the suspected ARQs may still be bound by other builds, and None when finished.
     """
     if _UNBOUND_BEFORE not in run.notes:
         return None
-    unbound = _list_unbound(api, profile)
+    unbound = _list_unbound(api, profiles)
     suspected = run.notes.get(_SUSPECTS)
     if suspected is None:
         suspected = sorted(unbound - set(run.notes[_UNBOUND_BEFORE]))
@@ -162,17 +179,16 @@ def _remove_orphans(api: ApiContext, run: AnyRun, profile: str) -> Parked | None
 
 
 def _start_binding(
-    api: ApiContext, run: AnyRun, created: Iterable[Doc], project: str, selection: Selection
+    api: ApiContext, run: AnyRun, created: Sequence[Doc], project: str, selection: Selection
 ) -> list[Doc]:
     """Ask the accelerator service to bind the ARQs. Returns the server's ARQs."""
     mappings = json.loads(selection.allocation_request)["mappings"]
-    unplaced = [arq["uuid"] for arq in created if not mappings.get(format_requester_id(arq["group"]))]
+    providers = {arq["uuid"]: mappings.get(format_requester_id(arq["group"], arq.get("port", ""))) for arq in created}
+    ports = [arq["port"] for arq in created if "port" in arq]
+    unplaced = [arq["uuid"] for arq in created if not providers[arq["uuid"]] or ports.count(arq.get("port")) > 1]
     if unplaced:
         raise AcceleratorsNotBound(arqs=", ".join(unplaced), why="have no provider: the device profile was changed")
-    bindings = [
-        Binding(arq["uuid"], selection.node, mappings[format_requester_id(arq["group"])][0], run.subject, project)
-        for arq in created
-    ]
+    bindings = [Binding(arq, selection.node, chosen[0], run.subject, project) for arq, chosen in providers.items()]
     try:
         api.accelerators.bind(bindings)
     except RemoteNotFound as error:
@@ -200,7 +216,7 @@ def _check_binding(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Out
     bound = {arq["uuid"] for arq in requests if arq["state"] == BOUND}
     pending = sorted({arq["uuid"] for arq in (*requests, *(run.notes.get(_CREATED) or ()))} - bound)
     if requests and not pending:
-        return Done({"arqs": [_describe(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]})
+        return Done({"arqs": _describe_with_ports(run, requests)})
     remaining = api.settings.arq_binding_timeout - run.elapsed
     if remaining <= 0:
         why = f"were not bound within {api.settings.arq_binding_timeout} seconds"
@@ -208,6 +224,17 @@ def _check_binding(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Out
     awaited = [arq for arq in pending if _get_event_status(run, arq) is None]
     poll = POLL_S if awaited == pending and pending else SHORT_POLL_S
     return Parked([(EVENT, arq) for arq in awaited], min(remaining, poll))
+
+
+def _describe_with_ports(run: AnyRun, requests: Sequence[Doc]) -> list[dict[str, Any]]:
+    """Describe bound ARQs, and add the `port` of those that have one. Raises AcceleratorsNotBound."""
+    ports = {arq["uuid"]: {"port": arq["port"]} for arq in run.notes.get(_CREATED) or () if "port" in arq}
+    unfit = [
+        arq["uuid"] for arq in requests if arq["uuid"] in ports and arq["attach_handle_type"] not in _FUNCTION_HANDLES
+    ]
+    if unfit:
+        raise AcceleratorsNotBound(arqs=", ".join(unfit), why="are for ports, but their devices are no PCI functions")
+    return [_describe(arq) | ports.get(arq["uuid"], {}) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]
 
 
 def _get_event_status(run: AnyRun, arq: str) -> str | None:

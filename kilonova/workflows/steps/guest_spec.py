@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
-from kilonova.compute.accelerators import get_profile_name
+from kilonova.compute.accelerators import has_devices
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.instance_names import format_instance_name
@@ -116,8 +116,8 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         "disks": msgspec.to_builtins([disks.to_disk(device, attachments.get(device.uuid)) for device in mapped]),
         "volumes": {uuid: disks.dump_connection_info(attachment) for uuid, attachment in attachments.items()},
     }
-    if get_profile_name(server.flavor.get("extra_specs") or {}) is not None:
-        connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
+    if has_devices(server):
+        connections["accelerators"] = accelerators.describe_bound(api, server)
     run.note(_NOTE, connections)
     return None
 

@@ -171,10 +171,9 @@ def release(
 
 
 def rebind(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
-    """Bind a server's user-supplied ports (`given`) again after a stalled conductor has wrongly unbound them.
+    """Bind a server's user-supplied ports (`given`) again after a stalled conductor has wrongly changed them.
 
-    Such a conductor may roll back its failed build after another conductor has already built the server on the next
-    host.
+    Such a conductor may bind or unbind them after another conductor has already built the server on the next host.
     """
     server = servers.get(api.cells.database(run.database), run.subject)
     selection = next(

@@ -10,9 +10,9 @@ import pytest
 from kilonova.core import ids
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
 from tests.support.fake_port import serve_app
-from tests.support.resources import PLACEMENT, create, delete, image, wait_for_status
+from tests.support.resources import NETWORK, PLACEMENT, boot, create, delete, image, network, wait_for_status
 from tests.support.waiting import wait_until
-from tests.workflows.fake_cyborg import Cyborg
+from tests.workflows.fake_cyborg import Cyborg, ports_with_profiles
 
 SCHEDULER = "/scheduler"
 PROFILE = {"name": "fpga", "groups": [{"resources:FPGA": "1", "trait:COMPUTE_NODE": "forbidden", "accel:id": "b"}]}
@@ -78,6 +78,41 @@ def test_an_unknown_profile_is_reported_and_nothing_is_created(here: RunningClou
     assert "Device profile gone" in said
     assert here.demo.get("/servers")["servers"] == []
     assert (cyborg.arqs, here.left()) == ({}, NO_LEFTOVERS)
+
+
+def new_port(here: RunningCloud) -> str:
+    body = {"port": {"network_id": network(here.demo), "binding:vnic_type": "accelerator-direct"}}
+    return str(here.demo.ok("POST", "/ports", body, service=NETWORK, status=201)["port"]["id"])
+
+
+def test_a_port_gets_its_device_with_a_new_server_and_cannot_leave_it(here: RunningCloud, cyborg: Cyborg) -> None:
+    cyborg.instant = True
+    device, port, other = card(here, "sim-0002"), new_port(here), new_port(here)
+    with ports_with_profiles({port: "fpga", other: "fpga"}):
+        server = boot(here.demo, networks=[{"port": port}])["id"]
+        path = f"/servers/{server}/os-interface"
+        assert "cannot be attached" in here.demo.refused(400, "POST", path, {"interfaceAttachment": {"port_id": other}})
+    assert here.allocations(server)[device]["resources"] == {"FPGA": 1}
+    profile = here.admin.ok("GET", f"/ports/{port}", service=NETWORK)["port"]["binding:profile"]
+    assert (profile["arq_uuid"], profile["pci_slot"]) == (*cyborg.arqs, "0000:3b:00.1")
+    assert "or detached" in here.demo.refused(400, "DELETE", f"{path}/{port}")
+    assert "ports with accelerators" in here.demo.refused(400, "POST", f"/servers/{server}/action", {"shelve": None})
+    delete(here.demo, server)
+    assert (cyborg.arqs, here.used()) == ({}, {})
+
+
+def test_a_port_needs_a_profile_with_one_device(here: RunningCloud, cyborg: Cyborg) -> None:
+    cyborg.profiles = [{"name": "two", "groups": [{"resources:FPGA": "1"}, {"resources:PGPU": "1"}]}]
+    port = new_port(here)
+    values = {"name": "s", "flavorRef": "1", "imageRef": image(here.demo), "networks": [{"port": port}]}
+    for profile, expected in (
+        ("", f"Port {port} has the vnic_type accelerator-direct, but no device_profile."),
+        ("gone", f"Device profile gone of port {port} cannot be used: there is none of that name."),
+        ("two", f"Device profile two of port {port} cannot be used: it asks for 2 devices, and a port has one."),
+    ):
+        with ports_with_profiles({port: profile}):
+            assert here.demo.refused(400, "POST", "/servers", {"server": values}) == expected
+    assert here.demo.get("/servers")["servers"] == []
 
 
 def test_a_cloud_without_an_accelerator_service_refuses_the_flavor(tmp_path: Path) -> None:

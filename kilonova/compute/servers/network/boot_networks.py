@@ -2,8 +2,8 @@
 
 The result is a list of interfaces, which the workflow `build` creates later. An interface is a dictionary, because the
 journal stores it: {network: {id, label, mtu}, port: id|None, fixed_ip, tag}. Existing ports may add vnic_type,
-resource_request (as Neutron shows it), pci_request (see `port_devices`), and project (see `ports.get_owner_fields`).
-For dns_domain see `port_dns`.
+resource_request (as Neutron shows it), pci_request or device_profile (see `port_devices`), and project (see
+`ports.get_owner_fields`). For dns_domain see `port_dns`.
 """
 
 from __future__ import annotations
@@ -206,7 +206,7 @@ def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any
 
 
 def _get_host_requirements(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
-    """Return a port's vnic_type, pci_request and resource_request. Neutron shows the last only to service users."""
+    """Return a port's vnic_type, device and resource_request. Neutron shows the last only to service users."""
     kind = port.get("binding:vnic_type", "normal")
     needs = {} if kind == "normal" else {"vnic_type": kind} | port_devices.get_request_entry(api, port)
     policies = [port.get(name, "not shown") for name in ("qos_policy_id", "qos_network_policy_id")]

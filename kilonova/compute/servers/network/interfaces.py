@@ -37,6 +37,7 @@ from kilonova.core.concurrency import host_waits
 from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unavailable
+from kilonova.core.pci.ports import ACCELERATOR_VNIC_TYPES
 from kilonova.core.server import Server, normalize_vifs
 from kilonova.db.queries import servers
 from kilonova.db.queries.workflows import journal, workflow_progress
@@ -63,6 +64,13 @@ class InterfaceInvalid(Invalid):
     """The request names both a network and a port, or a fixed IP without a network."""
 
     code, message = "interface_invalid", "{why}"
+
+
+class AcceleratorPortFixed(Invalid):
+    """A server gets a port with an accelerator only when it is created, and keeps it until it is deleted."""
+
+    code = "accelerator_port_fixed"
+    message = "Port {port} has an accelerator. Such a port cannot be attached to an existing instance, or detached."
 
 
 class NoNetwork(Invalid):
@@ -194,8 +202,8 @@ def attach(
 ) -> tuple[Port, str]:
     """Bind an existing or new port to the server, and return it with the id of the workflow that plugs it.
 
-    Raises InterfaceInvalid, NoNetwork, HostLacksResources, NetworkWithGuarantees, the errors of `actions.check`,
-    `boot_networks.resolve_interfaces` and `port_devices.choose`, and Neutron's errors for a rejected port.
+    Raises InterfaceInvalid, NoNetwork, AcceleratorPortFixed, HostLacksResources, NetworkWithGuarantees, the errors of
+    `actions.check`, `boot_networks.resolve_interfaces` and `port_devices.choose`, and Neutron's errors for a port.
     """
     server, cell = require_cell(found)
     _check_request(request)
@@ -254,6 +262,8 @@ def _resolve_interface(
     resolved = boot_networks.resolve_interfaces(api, ctx, requested, may_attach_external=may_attach_external)
     if not resolved:
         raise NoNetwork(project=ctx.project_id)
+    if "device_profile" in resolved[0]:
+        raise AcceleratorPortFixed(port=request.port)
     return resolved[0] | {"tag": request.tag}
 
 
@@ -284,7 +294,7 @@ def _build_port_body(server: Server, entry: boot_networks.Interface, key: str) -
 def detach(api: ApiContext, ctx: Context, found: FoundServer, port: str) -> None:
     """Start detaching an interface. Its port is then deleted, or unbound if the user provided it.
 
-    Raises InterfaceNotFound, InterfaceDetaching and the errors of `actions.check`.
+    Raises InterfaceNotFound, InterfaceDetaching, AcceleratorPortFixed and the errors of `actions.check`.
     """
     _, cell = require_cell(found)
 
@@ -320,4 +330,6 @@ def _mark_detaching(vifs: list[Vif], port: str, server: str) -> list[Vif]:
         raise InterfaceNotFound(server=server, port=port)
     if is_detaching(vif):
         raise InterfaceDetaching(server=server, port=port)
+    if vif["vnic_type"] in ACCELERATOR_VNIC_TYPES:
+        raise AcceleratorPortFixed(port=port)
     return [other | {"detaching": True} if other is vif else other for other in vifs]

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
+from kilonova.compute import accelerators
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers.action_start import accept_action
@@ -73,7 +74,8 @@ def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[s
         server = servers.read(connection, uuid)
         if server is None or not (removed := [vif for vif in server.network_info if vif["id"] in ports]):
             return False
-        servers.update(connection, uuid, {"network_info": [vif for vif in server.network_info if vif not in removed]})
+        remaining = [vif for vif in server.network_info if vif not in removed]
+        servers.update(connection, uuid, {"network_info": remaining} | accelerators.keep_arqs(server, removed))
         to_detach = [vif for vif in removed if not is_detaching(vif)]
         detaching = [
             accept_action(connection, api, ctx, cell, server, _DETACH, DetachInterface(vif))

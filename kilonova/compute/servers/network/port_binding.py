@@ -5,6 +5,7 @@ fixed_ips, floating_ips, vnic_type, vif_type, details, profile, tag, ours (creat
 `is_ready`), and resources (held on the host for the port, see `port_allocations`). A port of another project has the
 key `project` (`ports.get_owner_fields`), and a port that is being detached has the key `detaching`. An SR-IOV or vDPA
 port has the key `pci_request`, and its profile names the function that the host has chosen (see `port_devices`).
+The profile of an accelerator port names the function that Cyborg has bound, and its ARQ.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network import port_dns
 from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY
 from kilonova.core.errors import Invalid
-from kilonova.core.pci.ports import get_device, with_device
+from kilonova.core.pci.ports import get_arq, get_device, with_device
 from kilonova.core.scheduling.port_resources import get_allocated
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
@@ -88,7 +89,7 @@ def create_ports(
 def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> dict[str, Any]:
     """Bind a user-provided Neutron port to the server and its host, and return the port.
 
-    entry: the requested interface, with the `device` that the host has chosen for an SR-IOV or vDPA port.
+    entry: the requested interface, with the `device` that the host or Cyborg has chosen for the port, if any.
     """
     body: dict[str, Any] = {
         "device_id": server.uuid,
@@ -129,7 +130,8 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], vif: Vif) -> dic
 
 def _with_stored_device(profile: dict[str, Any] | None, vif: Vif) -> dict[str, Any]:
     """Return a port's binding profile with the function that its vif names, which the guest holds on its host."""
-    return with_device(profile, get_device(vif["profile"])) if "pci_request" in vif else profile or {}
+    has_device = "pci_request" in vif or get_arq(vif)
+    return with_device(profile, get_device(vif["profile"])) if has_device else profile or {}
 
 
 def needs_rebinding(vif: Vif, port: dict[str, Any]) -> bool:

@@ -34,6 +34,13 @@ class PortUnsupported(Invalid):
     message = "Port {port} has the vnic_type {vnic_type}, which is not supported. Use one of: {supported}."
 
 
+class DeviceProfileMissing(Invalid):
+    """The port's function must come from Cyborg, but the port names no device profile."""
+
+    code = "device_profile_missing"
+    message = "Port {port} has the vnic_type {vnic_type}, but no device_profile."
+
+
 class NoPortDevice(Invalid):
     """The host has no free PCI function for a port. A build or a move tries the next host."""
 
@@ -42,16 +49,22 @@ class NoPortDevice(Invalid):
 
 
 def get_request_entry(api: ApiContext, port: Port) -> dict[str, Any]:
-    """Return the `pci_request` of a requested interface, if its port needs a function. Raises PortUnsupported.
+    """Return the `pci_request` or `device_profile` of a requested interface, if its port needs a function.
 
-    A port to which an administrator has assigned a `pci_slot` requests none.
+    An SR-IOV port to which an administrator has assigned a `pci_slot` requests none.
+    Raises PortUnsupported and DeviceProfileMissing.
     """
     vnic_type = port.get("binding:vnic_type", "normal")
     if vnic_type == "normal":
         return {}
-    if vnic_type not in ports.VNIC_TYPES:
-        raise PortUnsupported(port=port["id"], vnic_type=vnic_type, supported=", ".join(("normal", *ports.VNIC_TYPES)))
+    if vnic_type not in ports.ALL_VNIC_TYPES:
+        supported = ", ".join(("normal", *ports.ALL_VNIC_TYPES))
+        raise PortUnsupported(port=port["id"], vnic_type=vnic_type, supported=supported)
     port = api.network.show_port(port["id"])  # users see neither binding profiles nor physical networks
+    if vnic_type in ports.ACCELERATOR_VNIC_TYPES:
+        if not port.get("device_profile"):
+            raise DeviceProfileMissing(port=port["id"], vnic_type=vnic_type)
+        return {"device_profile": port["device_profile"]}
     if ports.with_device(port.get("binding:profile"), {}).get("pci_slot"):
         return {}
     network = api.network.show_network(port["network_id"])

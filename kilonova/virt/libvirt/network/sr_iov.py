@@ -1,4 +1,4 @@
-"""Domain XML and host settings of SR-IOV and vDPA ports, whose `binding:profile` has the address of a PCI function."""
+"""Domain XML and host settings of ports whose `binding:profile` names a PCI function: SR-IOV, vDPA and Cyborg's."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def build_element(host: Hypervisor, spec: GuestSpec, vif: Vif, queues: int = 1) 
     queues: of a macvtap interface.
     Raises GuestAborted if the port has no function, and GuestFailed if the host lacks it.
     """
-    if vif.vnic_type not in ports.VNIC_TYPES or not is_address(vif.pci_slot):
+    if vif.vnic_type not in ports.ALL_VNIC_TYPES or not is_address(vif.pci_slot):
         raise GuestAborted(reason=f"SR-IOV port {vif.id} needs a supported vnic_type and a pci_slot in its profile")
     if vif.vif_type == "hostdev_physical":
         return host_devices.build_pci_device(vif.pci_slot)
@@ -89,7 +89,8 @@ def plug(host: Hypervisor, vif: Vif) -> None:
 
     Raises GuestFailed if a port with a claimed function has a binding that would not use it.
     """
-    if vif.pci_request and vif.vif_type not in VIF_TYPES and (vif.vif_type, vif.vnic_type) not in _OFFLOADED:
+    is_claimed = vif.pci_request is not None or vif.vnic_type in ports.ACCELERATOR_VNIC_TYPES
+    if is_claimed and vif.vif_type not in VIF_TYPES and (vif.vif_type, vif.vnic_type) not in _OFFLOADED:
         raise GuestFailed(reason=f"the {vif.vnic_type} port {vif.id} has the unsuitable binding type {vif.vif_type}")
     if _is_trusted(vif):
         _set_trust(host, vif, "on")

@@ -148,10 +148,12 @@ def test_a_model_of_encryption_needs_the_kernel_qemu_and_libvirt(root, enabled, 
         (port(), {"./@type": "hostdev", "source/address/@slot": "0x02", "vlan/tag/@id": "7"}),
         (port(slot=OFFLOADED, vif_type="ovs"), {"./@type": "hostdev", "source/address/@function": "0x1", "vlan": None}),
         (port("direct-physical", CARD, "hostdev_physical"), {"./@mode": "subsystem", "source/address/@slot": "0x00"}),
+        (port("accelerator-direct", claimed=False), {"./@type": "hostdev", "vlan/tag/@id": "7"}),
+        (port("accelerator-direct-physical", CARD, "hostdev_physical", claimed=False), {"./@mode": "subsystem"}),
         (port("macvtap"), {"source/@dev": "ens1v0", "source/@mode": "passthrough", "vlan/tag/@id": "7"}),
         (port("vdpa", VDPA, "ovs"), {"./@type": "vdpa", "source/@dev": "/dev/vhost-vdpa-3", "mtu": None}),
     ],
-    ids=["direct", "representor", "physical", "macvtap", "vdpa"],
+    ids=["direct", "representor", "physical", "accelerator", "physical accelerator", "macvtap", "vdpa"],
 )
 def test_a_port_is_the_function_that_its_profile_names(vif, facts):
     other = msgspec.structs.replace(port(slot="0000:82:02.0"), id="other")
@@ -166,6 +168,11 @@ def test_a_port_is_the_function_that_its_profile_names(vif, facts):
 def test_a_port_without_a_suitable_function_is_refused(vif, error):
     with pytest.raises(error, match=f"port {vif.id}"):
         domain({}, vifs=(vif,))
+
+
+def test_an_accelerator_port_whose_binding_would_not_use_its_function_is_refused():
+    with pytest.raises(GuestFailed, match="unsuitable binding type ovs"):
+        sr_iov.plug(HOST, port("accelerator-direct", vif_type="ovs", claimed=False))
 
 
 def test_the_guest_gets_its_own_mediated_devices_and_those_of_cyborg():
