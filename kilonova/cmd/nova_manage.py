@@ -17,10 +17,19 @@ from functools import partial
 from typing import Final, NoReturn
 
 from kilonova.cmd import main
-from kilonova.cmd.nova import global_options, manage_cells, manage_db, manage_limits, manage_placement, manage_servers
+from kilonova.cmd.nova import (
+    global_options,
+    manage_cells,
+    manage_db,
+    manage_limits,
+    manage_placement,
+    manage_servers,
+    manage_volumes,
+)
 from kilonova.cmd.nova.global_options import EXIT_FAILED
-from kilonova.cmd.support import database_actions
+from kilonova.cmd.support import config_options, database_actions
 from kilonova.cmd.support.config_options import print_notice
+from kilonova.cmd.support.database_actions import Action, HostAction
 from kilonova.conf.errors import ConfigError
 from kilonova.core import stack_dump
 from kilonova.core.data_classes import dataclass
@@ -29,11 +38,8 @@ from kilonova.core.escaping import to_printable
 
 _PROGRAM: Final = "nova-manage"
 _EXIT_UNSUPPORTED: Final = 127
-_NO_REFRESH: Final = "attachments are not refreshed in place. Shelve, offload and unshelve the server instead"
 _REFUSED: Final = {
     ("db", "ironic_compute_node_move"): (EXIT_FAILED, "Kilonova has no driver for Ironic"),
-    ("volume_attachment", "get_connector"): (1, _NO_REFRESH),
-    ("volume_attachment", "refresh"): (1, _NO_REFRESH),
 }
 """Nova's actions that Kilonova does not have, with their exit code and the reason."""
 
@@ -123,12 +129,14 @@ def _fail(text: str, code: int) -> int:
     return code
 
 
-def _build_category(actions: Mapping[str, database_actions.Action], failure: int = EXIT_FAILED) -> Category:
+def _build_category(actions: Mapping[str, Action | HostAction], failure: int = EXIT_FAILED) -> Category:
     def run_action(name: str, options: list[str], rest: list[str]) -> int:
         parser = argparse.ArgumentParser(prog=f"{_PROGRAM} {name}")
         database_actions.configure(parser, actions)
         parsed = parser.parse_args([*options, *rest])
-        return database_actions.run(actions[parsed.action], parsed, program=_PROGRAM, failure=failure)
+        if isinstance(action := actions[parsed.action], HostAction):
+            return action.run(parsed, config_options.load(parsed))
+        return database_actions.run(action, parsed, program=_PROGRAM, failure=failure)
 
     return Category(run_action, failure)
 
@@ -151,7 +159,7 @@ CATEGORIES: Final[Mapping[str, Category]] = {
     "db": Category(partial(_run_db, "cell")),
     "placement": Category(_run_placement),
     "libvirt": _build_category(manage_servers.LIBVIRT, 1),
-    "volume_attachment": _build_category(manage_servers.VOLUME_ATTACHMENT, 1),
+    "volume_attachment": _build_category(manage_volumes.ACTIONS, 1),
     "image_property": _build_category(manage_servers.IMAGE_PROPERTY, 1),
     "limits": _build_category(manage_limits.ACTIONS, 1),
 }

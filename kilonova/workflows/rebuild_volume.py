@@ -9,23 +9,18 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.bus.calls import GUEST_NOT_FOUND
-from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
 from kilonova.compute.servers.rebuild import RebuildParams
-from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
-    CommandFailed,
     Done,
     Failure,
     NoState,
@@ -48,7 +43,7 @@ from kilonova.workflows.rebuild import (
     set_state,
     store_image,
 )
-from kilonova.workflows.steps import agent_commands, disks, user_token
+from kilonova.workflows.steps import agent_commands, disks, reattachment, user_token
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.image_check import ImageRefused, check_host
 
@@ -77,7 +72,7 @@ def rebuild_volume() -> Workflow[RebuildParams, NoState]:
             mark_rebuild_start(
                 Step(
                     "release",
-                    release,
+                    reattachment.build_release_step(_get_root_device, get_host),
                     NOTHING,
                     why="The guest writes its last data, and the host disconnects the volume until a hard reboot.",
                     task_state="rebuild_block_device_mapping",
@@ -132,59 +127,23 @@ def _get_root_device(api: ApiContext, run: AnyRun) -> BlockDevice:
     return next(device for device in devices if device.boot_index == 0)
 
 
-# -- the guest lets go of the volume ---------------------------------------------------------------------------------
-
-
 def check(api: ApiContext, run: RebuildRun) -> None:
     """Raise ImageRefused if the server's host must not run the image."""
     if run.params.other_image:
         check_host(api, run, get_server(api, run), run.params.image)
 
 
-def _build_release_request(api: ApiContext, run: AnyRun, ticket: CommandId) -> Power:
-    return Power(ticket, "shutdown", disks=(disks.to_disk(_get_root_device(api, run)),))
-
-
-_RELEASE: Final = command(guest_power, build=_build_release_request, host=get_host, seconds=600)
-
-
-def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
-    """Have the agent shut the guest down and disconnect its root volume. A missing guest is not an error."""
-    try:
-        return _RELEASE(api, run)
-    except CommandFailed as error:
-        if error.error_code == GUEST_NOT_FOUND:
-            return Done()
-        raise
-
-
 # -- the volume gets the image ---------------------------------------------------------------------------------------
-
-
-def _list_attachment_ids(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
-    return sorted(candidate["id"] for candidate in block_device_volumes.list_attachments(api, volume, run.subject))
 
 
 def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
     """Replace the root volume's attachment with a new attachment that has no host."""
     root = _get_root_device(api, run)
     volume, old = root.volume_id or "", root.attachment_id or ""
-    created: list[str] = []
-    run.on_lease_lost(lambda: _delete_unused(api, run, created), at_end=True)
-    new = next((candidate for candidate in _list_attachment_ids(api, run, volume) if candidate != old), None)
-    if new is None:
-        new = disks.create_attachment(api, run.ctx, volume, run.subject)["id"]
-        created.append(new)
+    others = [candidate for candidate in reattachment.list_attachment_ids(api, run, volume) if candidate != old]
+    new = others[0] if others else reattachment.create_blank(api, run, volume)
     api.volumes.delete_attachment(run.ctx, old)
     return Done(write=lambda connection: block_devices.update(connection, root.uuid, attachment_id=new))
-
-
-def _delete_unused(api: ApiContext, run: AnyRun, created: list[str]) -> None:
-    """Delete the attachments that this conductor created after another conductor had taken the workflow over."""
-    used = {
-        device.attachment_id for device in block_devices.list_for_server(api.cells.database(run.database), run.subject)
-    }
-    disks.delete_unused(api, run.ctx, (), created, used)
 
 
 def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
@@ -225,9 +184,7 @@ def connect(api: ApiContext, run: AnyRun) -> Done[Any]:
     """Connect the volume to the server's host."""
     server, root = get_server(api, run), _get_root_device(api, run)
     attachment = disks.connect(api, run.ctx, server, root.attachment_id or "", root.device_name)
-    api.volumes.complete_attachment(run.ctx, attachment["id"])
-    text = disks.dump_connection_info(attachment)
-    return Done(write=lambda connection: block_devices.update(connection, root.uuid, connection_info=text))
+    return reattachment.complete(api, run, root, attachment)
 
 
 def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
@@ -243,30 +200,7 @@ def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
         return Parked((), min(_POLL_S, 0.05 + run.elapsed / 2))
     if status in ("downloading", "error"):
         return Done()  # it stays reserved, and a reconciler connects it when it is usable
-    return reattach(api, run)
-
-
-def reattach(api: ApiContext, run: AnyRun) -> Done[Any]:
-    """Leave the volume with one attachment, which is connected to the server's host."""
-    server = servers.get(api.cells.database(run.database), run.subject)
-    if server is None:
-        return Done()
-    root = _get_root_device(api, run)
-    existing = _list_attachment_ids(api, run, root.volume_id or "")
-    if not existing:
-        return Done()  # a reconciler attaches it again
-    current = root.attachment_id if root.attachment_id in existing else existing[0]
-    for other in existing:
-        if other != current:
-            api.volumes.delete_attachment(run.ctx, other)
-    attachment = disks.connect(api, run.ctx, server, current or "", root.device_name)
-    api.volumes.complete_attachment(run.ctx, attachment["id"])
-    text = disks.dump_connection_info(attachment)
-
-    def write(connection: Connection) -> None:
-        block_devices.update(connection, root.uuid, attachment_id=attachment["id"], connection_info=text)
-
-    return Done(write=write)
+    return reattachment.reattach(api, run, _get_root_device)
 
 
 # -- after a failure -------------------------------------------------------------------------------------------------
@@ -298,7 +232,8 @@ def on_failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
 
 def on_error(api: ApiContext, run: RebuildRun, _failure: Failure) -> Write:
     """Reattach the root volume and set the server to ERROR, after a failure that followed the reimage."""
-    attached, set_error = reattach(api, run).write, set_state(api, run, {"vm_state": states.ERROR})
+    attached = reattachment.reattach(api, run, _get_root_device).write
+    set_error = set_state(api, run, {"vm_state": states.ERROR})
 
     def write(connection: Connection) -> None:
         set_error(connection)

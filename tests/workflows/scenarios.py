@@ -18,7 +18,7 @@ from kilonova.compute.servers.network import interfaces
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
 from kilonova.compute.servers.rescue import rescue as start_rescue
 from kilonova.compute.servers.restore import restore as start_restore
-from kilonova.compute.servers.storage import shares, volume_attachments, volume_backed_snapshot
+from kilonova.compute.servers.storage import attachment_refresh, shares, volume_attachments, volume_backed_snapshot
 from kilonova.core import ids
 from kilonova.core.context import Context, from_message, preserved
 from kilonova.core.errors import KilonovaError
@@ -139,6 +139,12 @@ def attach(cloud: Cloud, uuid: str, volume_id: str) -> None:
 def detach(cloud: Cloud, uuid: str, volume_id: str) -> None:
     """Ask for a volume to be detached, in a request of its own."""
     call_use_case(cloud, uuid, volume_attachments.detach, volume_id, shelved_allowed=True)
+
+
+def refresh_volume(cloud: Cloud, uuid: str, volume_id: str) -> None:
+    """Refresh a volume's attachment with the connector of the server's host."""
+    connector = dict(cloud.driver.connector(str(servers.get_hosts(cloud.files["cell1"], [uuid])[uuid])))
+    call_use_case(cloud, uuid, attachment_refresh.refresh, volume_id, connector)
 
 
 def take_snapshot(cloud: Cloud, volume_id: str) -> None:

@@ -43,6 +43,7 @@ from tests.workflows.scenarios import (
     guaranteed_port,
     port,
     rebuild,
+    refresh_volume,
     remove,
     report_event,
     request_action,
@@ -160,6 +161,10 @@ def _attach(cloud: Cloud, server: str) -> None:
 
 def _detach(cloud: Cloud, server: str) -> None:
     detach(cloud, server, _free_volume(cloud))
+
+
+def _refresh(cloud: Cloud, server: str) -> None:
+    refresh_volume(cloud, server, _free_volume(cloud))
 
 
 def _extend(cloud: Cloud, server: str) -> None:
@@ -303,6 +308,7 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("trigger_crash_dump", states.ACTIVE),
     Scenario("attach-volume", states.ACTIVE, start=_attach),
     Scenario("detach-volume", states.ACTIVE, after=("attach-volume",), start=_detach),
+    Scenario("refresh-volume", states.STOPPED, after=("attach-volume", "os-stop"), start=_refresh),
     Scenario("extend-volume", states.ACTIVE, after=("attach-volume",), start=_extend),
     Scenario("swap-volume", states.ACTIVE, after=("attach-volume",), start=_migrate_volume),
     Scenario("assisted_snapshot", states.ACTIVE, after=("attach-volume",), start=_take_snapshot),

@@ -1,13 +1,11 @@
-"""`nova-manage libvirt`, `image_property` and `volume_attachment`: the stored settings of single servers."""
+"""`nova-manage libvirt` and `image_property`: the stored settings of single servers."""
 
 from __future__ import annotations
 
 import argparse
-import json
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import table_output
 from kilonova.cmd.support.config_options import print_notice
 from kilonova.cmd.support.database_actions import Action, Option, build_flag, open_cells
 from kilonova.core.escaping import to_printable
@@ -15,10 +13,9 @@ from kilonova.core.escaping import to_printable
 if TYPE_CHECKING:
     from kilonova.sql.engine import Database
 
-_SERVER: Final[Option] = (("instance_uuid",), {"help": "the server's id"})
-_NOT_FOUND: Final = dict.fromkeys(
-    ("server_not_mapped", "server_without_cell", "server_not_archived", "server_not_in_cell"), 2
-)
+SERVER: Final[Option] = (("instance_uuid",), {"help": "the server's id"})
+NOT_FOUND_CODES: Final = ("server_not_mapped", "server_without_cell", "server_not_archived", "server_not_in_cell")
+_NOT_FOUND: Final = dict.fromkeys(NOT_FOUND_CODES, 2)
 
 
 def _show_property(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
@@ -66,33 +63,10 @@ def _list_unset(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     return 3 if uuids else 0
 
 
-def _show_attachment(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
-    import msgspec
-
-    from kilonova.cells import server_mappings
-    from kilonova.db.queries import block_devices
-
-    with open_cells(conf, api) as cells:
-        cell, server = server_mappings.find_server(cells, arguments.instance_uuid)
-        devices = block_devices.list_for_server(cell.database, server.uuid)
-    device = next((device for device in devices if device.volume_id == arguments.volume_id), None)
-    if device is None:
-        print_notice(f"nova-manage: Instance {server.uuid} has no volume {to_printable(arguments.volume_id)}.")
-        return 3
-    fields = msgspec.structs.asdict(device) | {"instance_uuid": server.uuid}
-    if arguments.connection_info:
-        fields = json.loads(device.connection_info or "null") or {}
-    if arguments.json:
-        print(json.dumps(fields))
-    else:
-        table_output.show(("Property", "Value"), sorted(fields.items()))
-    return 0
-
-
 LIBVIRT: Final[Mapping[str, Action]] = {
-    "get_machine_type": Action("print the stored machine type of a server", _show_property, (_SERVER,), _NOT_FOUND),
+    "get_machine_type": Action("print the stored machine type of a server", _show_property, (SERVER,), _NOT_FOUND),
     "update_machine_type": Action("set the machine type of a stopped or shelved server", _update_machine_type, (
-        _SERVER, (("machine_type",), {"help": "the new machine type, such as pc-q35-8.2"}),
+        SERVER, (("machine_type",), {"help": "the new machine type, such as pc-q35-8.2"}),
         build_flag("--force", "accept every state of the server and every machine type"),
     ), {**_NOT_FOUND, "server_not_stopped": 3, "machine_type_incompatible": 4, "machine_type_unknown": 5}),
     "list_unset_machine_type": Action("list the servers without a stored machine type", _list_unset, (
@@ -102,16 +76,9 @@ LIBVIRT: Final[Mapping[str, Action]] = {
 
 IMAGE_PROPERTY: Final[Mapping[str, Action]] = {
     "show": Action("print an image property of a server", _show_property, (
-        _SERVER, (("image_property",), {"help": "name of the property"}),
+        SERVER, (("image_property",), {"help": "name of the property"}),
     ), _NOT_FOUND),
     "set": Action("set image properties of a stopped or shelved server", _set_properties, (
-        _SERVER, (("--property",), {"action": "append", "metavar": "NAME=VALUE", "help": "a property; repeatable"}),
+        SERVER, (("--property",), {"action": "append", "metavar": "NAME=VALUE", "help": "a property; repeatable"}),
     ), {**_NOT_FOUND, "server_not_stopped": 3, "image_property_unknown": 5, "image_property_invalid": 6}),
-}  # fmt: skip
-
-VOLUME_ATTACHMENT: Final[Mapping[str, Action]] = {
-    "show": Action("show the block device mapping of an attached volume", _show_attachment, (
-        _SERVER, (("volume_id",), {"help": "the volume's id"}),
-        build_flag("--connection_info", "show only the connection information"), build_flag("--json", "print JSON"),
-    ), _NOT_FOUND),
 }  # fmt: skip

@@ -36,12 +36,21 @@ class Action:
     table: bool = False
 
 
+@dataclass(frozen=True)
+class HostAction:
+    """A subcommand that needs only the configuration, and therefore also runs on a compute host."""
+
+    text: str
+    run: Callable[[argparse.Namespace, Any], int]
+    options: tuple[Option, ...] = ()
+
+
 def build_flag(name: str, text: str) -> Option:
     """Build an option that takes no value."""
     return (name,), {"action": "store_true", "help": text}
 
 
-def configure(parser: argparse.ArgumentParser, actions: Mapping[str, Action]) -> None:
+def configure(parser: argparse.ArgumentParser, actions: Mapping[str, Action | HostAction]) -> None:
     """Add the configuration options and the actions to a command's parser."""
     config_options.add_options(parser)
     children = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
@@ -49,13 +58,13 @@ def configure(parser: argparse.ArgumentParser, actions: Mapping[str, Action]) ->
         add_action(children, name, action)
 
 
-def add_action(children: Any, name: str, action: Action) -> None:
+def add_action(children: Any, name: str, action: Action | HostAction) -> None:
     """Add one action to the subparsers of a command."""
     child = children.add_parser(name, help=action.text, description=action.text[0].upper() + action.text[1:] + ".")
     config_options.add_options(child, inner=True)
     for names, options in action.options:
         child.add_argument(*names, **options)
-    if action.table:
+    if isinstance(action, Action) and action.table:
         table_output.add_format_option(child)
 
 

@@ -209,6 +209,8 @@ ACTIONS: Final[tuple[Action, ...]] = (
            workflow="swap_volume", event="compute_swap_volume", notification="volume_swap"),
     Action("detach-volume", "detach_volume", _VOLUMES, offloaded_event="api_detach_volume", host_up=True,
            workflow="detach_volume", event="compute_detach_volume", notification="volume_detach"),
+    Action("refresh-volume", "refresh_volume_attachment", (s.STOPPED,), lock=False, host=True, host_up=True,
+           task_state="block_device_mapping", workflow="refresh_volume", event="compute_refresh_volume_attachment"),
     Action("extend-volume", "extend_volume", tasks=ANY, launched=False, lock=False, host=True,
            workflow="extend_volume", event="compute_extend_volume"),
     Action("attach-interface", "attach_interface", _INTERFACES,

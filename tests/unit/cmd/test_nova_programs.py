@@ -228,8 +228,7 @@ def test_cron_jobs_and_mistakes_have_novas_exit_codes(installed):
         f"libvirt list_unset_machine_type --cell-uuid {NOWHERE}": 2,
         f"image_property show {NOWHERE} hw_disk_bus": 2,
         f"volume_attachment show {NOWHERE} {NOWHERE}": 2,
-        f"volume_attachment refresh {NOWHERE} {NOWHERE} connector.json": 1,
-        "volume_attachment get_connector --json": 1,
+        f"volume_attachment refresh {NOWHERE} {NOWHERE} connector.json": 2,
         "limits migrate_to_unified_limits --verbose --quiet": 1,
         "--debug --log-file /nowhere/log --nouse-syslog db version": 0,
     }.items():

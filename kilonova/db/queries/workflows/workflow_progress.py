@@ -12,10 +12,11 @@ from kilonova.sql.engine import Database
 
 
 class WorkflowEnd(NamedTuple):
-    """The result of a workflow that has ended. error_code: the code of the error that it failed with, if any."""
+    """The result of a workflow that has ended. error_code, error_text: of the error that it failed with, if any."""
 
     succeeded: bool
     error_code: str
+    error_text: str
 
 
 def get_end(database: Database, tables: JournalTables, workflow: str) -> WorkflowEnd | None:
@@ -25,7 +26,8 @@ def get_end(database: Database, tables: JournalTables, workflow: str) -> Workflo
     if row is None:
         return None
     _step, _, rest = (row.error or "").partition(": ")  # `workflows.engine.journal` writes "step: code: text"
-    return WorkflowEnd(row.state == "done", rest.partition(": ")[0])
+    code, _, text = rest.partition(": ")
+    return WorkflowEnd(row.state == "done", code, text)
 
 
 @cache
