@@ -41,6 +41,7 @@ _ISOLATION_OVERRIDES: Final[dict[str, Any]] = {
     "simulated.named_hosts": [],
     "api.compute_link_prefix": None,
     "cinder.endpoint_template": None,
+    "glance.api_servers": None,
     "oslo_messaging_notifications.driver": [],
     "prometheus.enabled": False,
     **{f"{group}.connection": None for group in ("api_database", "database", "embedded")},

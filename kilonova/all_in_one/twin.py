@@ -55,6 +55,7 @@ _ADDRESSES: Final = (
     "DEFAULT.transport_url",
     "oslo_messaging_notifications.transport_url",
     "cinder.endpoint_template",
+    "glance.api_servers",
     *(f"{group}.endpoint_override" for group in _SERVICES),
 )
 _REFUSED: Final = {

@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
+from kilonova.conf.groups.service_clients import find_endpoint_override
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
 
@@ -263,13 +264,13 @@ def create_rest_client(
     tokens: the source of the `X-Auth-Token` header.
     service: the source of the `X-Service-Token` header; by default `tokens`.
 
-    The URL is the option `endpoint_override` (for Cinder `endpoint_template`) if set, otherwise the URL in the catalog.
+    The URL is that of an option such as `endpoint_override` if set, otherwise the one in the catalog.
     A project id is removed from Cinder's URL.
     """
     types, microversion = SERVICES[group]
     options = conf[group]
     volumes = group == "cinder"
-    override = options.endpoint_template if volumes else options.endpoint_override
+    _, override = find_endpoint_override(conf, group)
     endpoint: str | Callable[[], str]
     if override:
         endpoint = _trim_url(override, _TRIM.get(group))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from kilonova.conf.groups.service_clients import find_endpoint_override
 from kilonova.conf.nova_options import FACTS
 from kilonova.conf.option_classes import LOGIN_GROUPS
 from kilonova.core.data_classes import dataclass
@@ -189,8 +190,9 @@ WARNING: Final = (
         for name in ("host", "port")
     ),
     Unsupported(
-        "glance.api_servers", ("api", "conductor", "agent"), "Glance is found in the catalog or at endpoint_override",
-        lambda value, conf: set(value or ()) <= {conf.glance.endpoint_override}, "the value of `endpoint_override`",
+        "glance.api_servers", ("api", "conductor", "agent"), "Glance has one URL, and endpoint_override has precedence",
+        lambda value, conf: set(value or ()) <= {find_endpoint_override(conf, "glance")[1]},
+        "one URL, unless `endpoint_override` has another",
     ),
     Unsupported("wsgi.secure_proxy_ssl_header", _API, "[oslo_middleware] enable_proxy_headers_parsing does this"),
     Unsupported("api.use_neutron_default_nets", _API, "os-tenant-networks lists no default networks"),

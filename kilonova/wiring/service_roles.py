@@ -15,8 +15,6 @@ from kilonova.wiring.service_users import ServiceUsers
 
 LOG = logging.getLogger(__name__)
 
-REQUIRED_ROLES: Final = ("admin", "service")
-"""The roles that a service user needs to call other services."""
 RETRY_SECONDS: Final = 10.0
 
 
@@ -25,6 +23,14 @@ class MissingRoles(NamedTuple):
 
     details: str
     commands: str
+
+
+def list_required_roles(group: str) -> tuple[str, ...]:
+    """Return the roles that the user of an option group needs to call other services.
+
+    Placement asks for only one role, and installers give its user no other.
+    """
+    return ("admin",) if group == "placement" else ("admin", "service")
 
 
 def find_missing_roles(tokens: ServiceTokens, needed: Collection[str]) -> MissingRoles | None:
@@ -58,7 +64,7 @@ class RoleCheck:
 
     def _check(self, group: str) -> bool:
         try:
-            missing = find_missing_roles(self._users.get_tokens(group), REQUIRED_ROLES)
+            missing = find_missing_roles(self._users.get_tokens(group), list_required_roles(group))
         except RemoteUnavailable:
             return False
         if missing:

@@ -57,7 +57,11 @@ NEUTRON = (
         help="Network, by name or id, from which `POST /os-floating-ips` allocates if the request names no pool.",
     ),
 )
-GLANCE = (*_build_connection_opts(), *_build_endpoint_opts("image"))
+GLANCE = (
+    *_build_connection_opts(),
+    *_build_endpoint_opts("image"),
+    cfg.ListOpt("api_servers", help="One URL, which has the effect of endpoint_override unless that is set."),
+)
 CYBORG = (*_build_connection_opts(), *_build_endpoint_opts("accelerator"))
 IRONIC = (*_build_connection_opts(), *_build_endpoint_opts("baremetal"))
 MANILA = (
@@ -94,6 +98,16 @@ SERVICE_USER = (
     ),
 )
 VENDORDATA_DYNAMIC_AUTH = _build_connection_opts()
+
+
+def find_endpoint_override(conf: Any, group: str) -> tuple[str, str | None]:
+    """Return the name of the option that replaces a service's URL in the catalog, and the URL if it is set."""
+    options = conf[group]
+    if group == "cinder":
+        return "endpoint_template", options.endpoint_template
+    if group == "glance" and not options.endpoint_override and len(options.api_servers or ()) == 1:
+        return "api_servers", options.api_servers[0]
+    return "endpoint_override", options.endpoint_override
 
 
 def get_connection_options(conf: Any, group: str) -> Any:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from kilonova.clients import baremetal, compute, placement, shares, volumes
 from kilonova.clients.auth import build_endpoint_lookup
 from kilonova.clients.rest import EndpointNotFound, Response, RestClient, TransportError
+from kilonova.conf.groups.service_clients import find_endpoint_override
 from kilonova.core.data_classes import dataclass
 from kilonova.operate.doctor import tls
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report
@@ -106,9 +107,9 @@ def check(
 
 def _build_client(conf: Any, users: ServiceUsers, service: Service, owner: str) -> _ServiceClient:
     name = service.name
-    override = "endpoint_template" if name == "cinder" else "endpoint_override"
+    override, url = find_endpoint_override(conf, name)
     choice = "catalog_info, os_region_name" if name == "cinder" else "service_type, valid_interfaces, region_name"
-    address = f"[{name}] {override}" if conf[name][override] else f"The catalog, or [{name}] {choice}, {override}"
+    address = f"[{name}] {override}" if url else f"The catalog, or [{name}] {choice}, {override}"
     return _ServiceClient(service, users.create_client(name), name, owner, address)
 
 

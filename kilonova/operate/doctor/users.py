@@ -30,7 +30,8 @@ def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str])
         groups.insert(0, AUTHTOKEN)
     working = set()
     for group in groups:
-        if check_user(report, conf, users, group, service_roles.REQUIRED_ROLES if group in callers else ("service",)):
+        roles = service_roles.list_required_roles(group) if group in callers else ("service",)
+        if check_user(report, conf, users, group, roles):
             working.add(group)
     if working:
         identity = _build_identity_client(conf, users, min(working))

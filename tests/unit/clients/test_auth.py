@@ -89,6 +89,8 @@ def test_no_credentials_at_all_names_the_groups_to_set(keystone: Keystone) -> No
         ("", "cinder", "http://v.test/v3"),
         ("[neutron]\nendpoint_override = http://n:9696/v2.0/\n", "neutron", "http://n:9696"),
         ("[glance]\nendpoint_override = http://g/image\n", "glance", "http://g/image"),
+        ("[glance]\napi_servers = http://g:9292/v2\n", "glance", "http://g:9292"),
+        ("[glance]\napi_servers = http://a\nendpoint_override = http://b\n", "glance", "http://b"),
         ("[cyborg]\nendpoint_override = http://a/accelerator/v2\n", "cyborg", "http://a/accelerator"),
         ("[ironic]\nendpoint_override = http://b:6385/v1\n", "ironic", "http://b:6385"),
         ("[cinder]\nendpoint_template = http://c/v3/%(project_id)s\n", "cinder", "http://c/v3"),

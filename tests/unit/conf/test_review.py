@@ -187,11 +187,11 @@ def test_config_check_classifies_each_option_for_the_chosen_services(write, caps
 @pytest.mark.parametrize(
     ("installer", "unsupported"),
     [
-        ("kolla-ansible", "novncproxy_host novncproxy_port api_servers"),
+        ("kolla-ansible", "novncproxy_host novncproxy_port"),
         ("openstack-ansible", ""),
         ("openstack-helm", ""),
         ("devstack", "pointer_model libvirt_disable_apic"),
-        ("install-guide", "api_servers"),
+        ("install-guide", ""),
     ],
 )
 def test_the_file_of_an_installer_stops_nothing_and_has_no_unknown_option(installer, unsupported, capsys):
@@ -201,6 +201,14 @@ def test_the_file_of_an_installer_stops_nothing_and_has_no_unknown_option(instal
     assert of_this_machine or status == (1 if unsupported else 0)
     found = [(row["result"], row["option"].partition(".")[2]) for row in rows if row not in of_this_machine]
     assert found == [("unsupported", name) for name in unsupported.split()]
+
+
+@pytest.mark.parametrize(
+    "lines", ["api_servers = http://a,http://b", "api_servers = http://a\nendpoint_override = http://b"]
+)
+def test_servers_of_glance_that_would_not_be_used_are_unsupported(write, capsys, lines):
+    assert main(["config", "check", "-q", write(f"[glance]\n{lines}\n")]) == 1
+    assert "Glance has one URL" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("key", ["key.pem", "other.pem", ""])

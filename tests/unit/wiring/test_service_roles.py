@@ -37,6 +37,17 @@ def test_each_missing_role_is_logged_once_with_its_command(keystone, check, capl
     assert all("[service_user]" in text and "openstack role add --user nova" in text for text in caplog.messages)
 
 
+@pytest.mark.parametrize(("group", "errors"), [("placement", 0), ("neutron", 1)])
+def test_only_the_user_of_placement_may_lack_the_role_service(keystone, tmp_path, caplog, group, errors):
+    keystone.tokens["service"] = token("nova", roles=("admin",))
+    conf = load_config(tmp_path, f"[{group}]\n" + "".join(f"{name} = {value}\n" for name, value in CREDENTIALS.items()))
+    check = service_roles.RoleCheck(ServiceUsers(conf, lambda _: WsgiTransport(keystone)))
+    check.start()
+    advance(service_roles.RETRY_SECONDS)
+    check.stop()
+    assert len(caplog.records) == errors
+
+
 def test_the_check_waits_for_the_identity_service(keystone, check, caplog, monkeypatch):
     outcomes, real = [], check._check
     monkeypatch.setattr(check, "_check", lambda group: outcomes.append(real(group)) or outcomes[-1])
