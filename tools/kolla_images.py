@@ -72,8 +72,7 @@ class Builder:
             if name in _SHARED:
                 self.podman("tag", format_name(_SHARED[name], version), format_name(name, version))
             else:
-                label = f"--label=org.opencontainers.image.version={version}"
-                self.build_image(context, name, *options, label, f"--tag={format_name(name, version)}")
+                self.build_image(context, name, *options, f"--tag={format_name(name, version)}")
 
     def save(self, version: str, target: Path) -> Path:
         """Write all images to one archive in `target`, which `podman load` and `docker load` read. Raises Failure."""

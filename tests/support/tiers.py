@@ -21,6 +21,7 @@ FOLDERS = {
     "tests/deploy/": ("integration",),
     "tests/faults/": ("integration",),
     "tests/guests/": ("integration", "qemu"),
+    "tests/kolla/": ("full", "kolla_ansible"),
     "tests/kvm/": ("full", "kvm"),
     "tests/openstack/test_one_guest.py": ("integration", "openstack"),
     "tests/openstack/": ("full", "openstack"),

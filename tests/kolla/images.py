@@ -1,0 +1,58 @@
+"""Builds the images of `make test-kolla` in build/kolla/storage, where the hosts find them.
+
+The tag `current` is the working tree. `next` stands for a later release: each of its databases has one more revision.
+"""
+
+import shutil
+import tempfile
+import zipfile
+from pathlib import Path
+
+from kilonova.sql.migrate import list_revisions
+from tools import distribution, kolla_images
+from tools.distribution import ROOT
+from tools.migration import DATABASES
+
+STORAGE = ROOT / "build/kolla/storage"
+NEW_COLUMN = "from_next_release"
+TABLES = {"api": "instance_mappings", "cell": "instances", "placement": "allocations"}
+REVISION = """import sqlalchemy as sa
+from alembic import op
+
+revision, down_revision = "{new}", "{old}"
+
+
+def upgrade():
+    op.add_column("{table}", sa.Column("{column}", sa.Integer))
+"""
+
+
+def add_revisions(wheel):
+    with zipfile.ZipFile(wheel, "a") as archive:
+        for kind, table in TABLES.items():
+            old = list_revisions(DATABASES[kind])[-1]
+            new = f"{int(old) + 1:04d}"
+            text = REVISION.format(new=new, old=old, table=table, column=NEW_COLUMN)
+            name = f"{DATABASES[kind].replace('.', '/')}/versions/{new}_next.py"
+            archive.writestr(zipfile.ZipInfo(name), text)
+
+
+def build(folder):
+    wheel = next(file for file in distribution.build(ROOT, folder) if file.suffix == ".whl")
+    with kolla_images.open_builder(STORAGE) as builder:
+        builder.build(ROOT, wheel, "current", "base", "build")
+        add_revisions(wheel)
+        builder.build(ROOT, wheel, "next")
+        context = folder / "helpers"
+        context.mkdir()
+        shutil.copy(Path(__file__).with_name("Containerfile"), context)
+        shutil.copy(ROOT / "tests/openstack/setup/qemu-system-x86_64", context)
+        for name in ("kolla-toolbox", "nova-libvirt"):
+            tag = f"--tag=localhost/openstack.kolla/{name}:test"
+            builder.build_image(context, name, tag, f"--build-arg=VENV={ROOT}/.venv-kolla-ansible")
+        builder.podman("image", "prune", "--force")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as name:
+        build(Path(name))
