@@ -73,7 +73,7 @@ def _check_machine(root: Path, kinds: Collection[str]) -> None:
         if "debian" in kinds:
             debian_package.check_machine(root)
         if "images" in kinds:
-            kolla_images.Builder(root, root)  # only looks for its programs
+            kolla_images.check_machine()
     except Failure as failure:
         raise Failure(f"{failure}\nTo build only the wheel and the source archive: make dist ARGS=wheel") from None
 

@@ -33,13 +33,17 @@ def format_name(name: str, version: str) -> str:
     return f"localhost/kilonova/{name}:{version}"
 
 
+def check_machine() -> None:
+    """Raise Failure if a program is missing."""
+    for program in ("podman", "runc", "mmdebstrap"):
+        if shutil.which(program) is None:
+            raise Failure(f"The images need {program}. On Debian: apt-get install podman runc mmdebstrap")
+
+
 class Builder:
     """Podman with its images in a folder. A later Builder for the same folder reuses the layers that are there."""
 
     def __init__(self, storage: Path, scratch: Path) -> None:
-        for program in ("podman", "runc", "mmdebstrap"):
-            if shutil.which(program) is None:
-                raise Failure(f"The images need {program}. On Debian: apt-get install podman runc mmdebstrap")
         self._scratch = scratch
         self._command = ("podman", "--runtime=runc", "--events-backend=none", f"--root={storage}")
 

@@ -51,10 +51,13 @@ jobs:
       matrix:
         name: ${{ fromJSON(needs.parts.outputs.debian) }}
     steps:
-      - run: apt-get update -q && apt-get install -qy --no-install-recommends ca-certificates git make python3 python3-venv
+      - run: apt-get update -q && apt-get install -qy --no-install-recommends bzip2 ca-certificates git make python3 python3-venv
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: git config --system --add safe.directory "$PWD"
       - run: .ci/with-services make test-full "PARTS=$PART"
         env:

@@ -30,7 +30,8 @@ DATABASES = {"api": "nova_api", "cell": "nova", "placement": "placement"}
 ALWAYS_CHANGED = {
     "service-ks-register : Creating/deleting users for nova",  # sets the password again
     "service-ks-register : Creating/deleting users for placement",
-    "nova-cell : Get new Libvirt version",  # each runs a container that ends at once
+    "placement : Running placement bootstrap container",  # each runs a container that ends at once
+    "nova-cell : Get new Libvirt version",
     "nova-cell : Look for kolla_nova_libvirt_start in the nova_libvirt image",
     "nova : Refresh cell cache in nova scheduler",  # sends SIGHUP
 }
@@ -188,7 +189,7 @@ def test_upgrade_migrates_the_databases_while_the_guest_runs(guest):
 def test_on_a_host_with_a_guest_of_nova_the_agent_changes_nothing_and_names_the_takeover(guest):
     host, unit = other_host(guest.server.host), "kolla-nova_compute-container"
     files = "cd /var/lib/kilonova-compute && ls && find compute_id instances -type f -exec sha256sum {} + | sort"
-    control("on", host, "sh", "-ec", f"systemctl stop {unit}; mv /var/lib/kilonova-compute/agent.db* /root")
+    control("on", host, "sh", "-ec", f"systemctl stop {unit}; mv /var/lib/kilonova-compute/agent.db* /srv")
     podman(
         host, "exec", "nova_libvirt", "sh", "-c", 'echo "$0" >/tmp/nova.xml && virsh create /tmp/nova.xml', NOVA_DOMAIN
     )
@@ -200,5 +201,5 @@ def test_on_a_host_with_a_guest_of_nova_the_agent_changes_nothing_and_names_the_
         assert (control("on", host, "sh", "-c", files), virsh(host, "dumpxml", "instance-of-nova")) == before
     finally:
         virsh(host, "destroy", "instance-of-nova")
-        control("on", host, "sh", "-ec", f"mv /root/agent.db* /var/lib/kilonova-compute/; systemctl start {unit}")
+        control("on", host, "sh", "-ec", f"mv /srv/agent.db* /var/lib/kilonova-compute/; systemctl start {unit}")
     await_health()

@@ -306,6 +306,7 @@ LOCKS = {
     "peers": "requirements/peers.lock", "suites": "requirements/suites.lock", "interop": "requirements/interop.lock",
     "examples": "requirements/examples.lock", "libvirt": "requirements/libvirt.lock",
     "volumes": "requirements/volumes.lock", "keys": "requirements/volumes.lock", "ports": "requirements/volumes.lock",
+    **{name: f"requirements/{name}.lock" for name in ("kolla", "kolla-ansible", "kolla-images")},
     "test": "requirements/test.lock", "heat": "requirements/heat.lock",
     "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
     "manila-cyborg": "requirements/manila-cyborg.lock", "mysqlclient": "requirements/mysqlclient.lock",

@@ -25,8 +25,14 @@ build_host_tree() {
     echo "${HOST_PACKAGES[*]}" >"$HOST_TREE.packages"
 }
 
+install_podman() { # Debian 12's misreports the IPC mode of nova_compute, which kolla-ansible would then restart in every run.
+    [ ! -x "$ROOT/build/kolla/podman/bin/podman" ] || return 0
+    command -v micromamba >/dev/null || fail "The hosts' Podman comes from conda-forge. Install micromamba."
+    micromamba create --quiet --yes --prefix "$ROOT/build/kolla/podman" --channel conda-forge podman=5.8
+}
+
 build_images() { (cd "$ROOT" && .venv/bin/python -m tests.kolla.images); }
-install_variant() { together "install_services kolla-ansible" "install_services nova" build_host_tree build_images; }
+install_variant() { together "install_services kolla-ansible" "install_services nova" install_podman build_host_tree build_images; }
 
 up_machine() { # up_machine NAME
     runs "$1" && return

@@ -45,8 +45,8 @@ put /etc/hosts </etc/hosts
 put /etc/hostname <<<"$name"
 put /etc/resolv.conf </dev/null
 printf 'd /run/%s\n' netns lock/nova libvirt nova | put /etc/tmpfiles.d/kolla.conf # in place of `bootstrap-servers`
-put /root/.ssh/authorized_keys 600 <"$state/etc/ssh-key.pub"
-put /etc/ssh/sshd_config.d/key.conf <<<"HostKey $state/etc/ssh-key"
+printf '%s\n' "HostKey $state/etc/ssh-key" "AuthorizedKeysFile $state/etc/ssh-key.pub" 'StrictModes no' | put /etc/ssh/sshd_config.d/key.conf
+ln -sf "$checkout/build/kolla/podman/bin/podman" "$root/usr/bin/podman"
 put /usr/bin/virsh 755 <<<'#!/bin/sh
 exec podman exec nova_libvirt virsh "$@"'
 ln -sfn /var/lib/containers/storage/volumes/nova_compute/_data "$root/var/lib/kilonova-compute" # for leftovers.py
