@@ -79,6 +79,9 @@ nova-domains: $(VENV)/.dev
 build/debian-image/disk: tests/openstack/setup/debian-image
 	$< $(@D)
 
+build/heat-image/disk: tests/openstack/setup/debian-image
+	$< $(@D) python3-os-collect-config
+
 # Benchmarks
 
 bench:  ## Compare speed and memory with Nova's and with the goals; as root on an idle Debian 12 (some with ARGS="--parts itself")
@@ -142,6 +145,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group peers -o requirements/peers.lock
 	$(UV_COMPILE) --group openstack -o requirements/openstack.lock
 	$(UV_COMPILE) --group manila-cyborg -o requirements/manila-cyborg.lock
+	$(UV_COMPILE) --group consumers -o requirements/consumers.lock
 	$(UV_COMPILE) --group nova -o requirements/nova.lock
 	$(UV_COMPILE) --group suites -o requirements/suites.lock
 	$(UV_COMPILE) --group heat -o requirements/heat.lock
@@ -149,7 +153,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(addprefix .venv-,client peers kolla-ansible suites heat interop examples tools bench-nova openstack manila-cyborg nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(addprefix .venv-,client peers kolla-ansible suites heat interop examples tools bench-nova openstack manila-cyborg consumers nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

@@ -123,7 +123,7 @@ class Service:
         response = self.send(method, path, body)
         if not response.ok:
             raise Refused(f"{method} {path}: {response.status_code} {response.text}")
-        return response.json() if response.content else None
+        return response.json() if response.content and "json" in response.headers["Content-Type"] else None
 
     def get(self, path):
         return self.call("GET", path)
@@ -167,3 +167,7 @@ class User:
         self.volume = Service(login, "block-storage", version="volume 3.70")
         self.share = Service(login, "shared-file-system", version="2.82", header="X-OpenStack-Manila-API-Version")
         self.accelerator = Service(login, "accelerator")
+        self.orchestration = Service(login, "orchestration")
+        self.load_balancer = Service(login, "load-balancer", "/v2")
+        self.dns = Service(login, "dns", "/v2")
+        self.baremetal = Service(login, "baremetal", "/v1", version="baremetal 1.90")

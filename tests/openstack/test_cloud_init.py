@@ -1,32 +1,20 @@
 """Debian 12 with the real cloud-init, from the image that `make openstack-cloud-init` builds."""
 
 from base64 import b64encode
-from pathlib import Path
 
 import pytest
 
 from tests.openstack.access import wait_long
+from tests.openstack.debian import debian_image
 
 pytestmark = pytest.mark.debian_image
-IMAGE = Path(__file__).parents[2] / "build/debian-image"
 USER_DATA = "#cloud-config\nwrite_files:\n- {path: /written, content: grüße}\nruncmd:\n- hostname > /ran\n"
 
 
 @pytest.fixture(scope="module")
 def debian(module_project):
-    glance, made = module_project.admin.image, []
-
-    def upload(name, disk_format, **properties):
-        container = "bare" if disk_format == "qcow2" else disk_format
-        record = {"name": name, "disk_format": disk_format, "container_format": container, "visibility": "public"}
-        made.append(glance.post("/images", record | properties)["id"])
-        glance.upload(f"/images/{made[-1]}/file", (IMAGE / name).read_bytes())
-        return made[-1]
-
-    boot = {"kernel_id": upload("kernel", "aki"), "ramdisk_id": upload("ramdisk", "ari")}
-    yield upload("disk", "qcow2", hw_cdrom_bus="scsi", **boot)  # Debian's cloud kernel has no driver for IDE
-    for image in made:
-        glance.delete(f"/images/{image}")
+    with debian_image(module_project.admin.image, "debian-image") as image:
+        yield image
 
 
 @pytest.mark.parametrize("source", ["OpenStack", "ConfigDrive"])

@@ -22,13 +22,18 @@ install_debian() ( # install_debian PACKAGE...: without starting their services
         -o Dpkg::Options::=--force-unsafe-io "$@" >/dev/null
 )
 
-install_services() { # install_services GROUP: with Debian's Python, for which Ceph's bindings are built
+install_services() { # install_services GROUP: with Debian's Python, for which the bindings of Ceph and libvirt are built
     local venv=$ROOT/.venv-$1 lock=$ROOT/requirements/$1.lock uv=$ROOT/.venv/bin/uv
     cmp -s "$lock" "$venv/.installed" && return
     [ -x "$venv/bin/python" ] || "$uv" venv --quiet --python /usr/bin/python3.11 "$venv"
     "$uv" pip sync --quiet --python "$venv" --require-hashes "$lock"
     ln -sf /usr/lib/python3/dist-packages/{rados,rbd}.cpython-311-x86_64-linux-gnu.so "$venv/lib/python3.11/site-packages/"
+    [ "$1" != consumers ] || link_libvirt "$venv"
     cp "$lock" "$venv/.installed"
+}
+
+link_libvirt() { # link_libvirt VENV
+    ln -sf /usr/lib/python3/dist-packages/{libvirt.py,libvirtmod.cpython-311-x86_64-linux-gnu.so} "$1/lib/python3.11/site-packages/"
 }
 
 install_variant() { :; } # see takeover.sh

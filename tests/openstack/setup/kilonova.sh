@@ -18,7 +18,7 @@ prepare_agent() { on "host$1" install -d -m 0710 -g libvirt-qemu /var/lib/kilono
 
 configure_kilonova() { # etc/extra.conf, if somebody has written it, overrides the examples
     local n extra
-    extra=$(list_extra_options && cat "$ETC/extra.conf" 2>/dev/null || true)
+    extra=$(list_extra_options && cat "$ETC"/{notifications,extra}.conf 2>/dev/null || true)
     { example kilonova.conf && echo "$extra"; } >"$ETC/kilonova.conf"
     example placement.conf >"$ETC/placement.conf"
     for n in 1 2; do
@@ -61,8 +61,7 @@ start_kilonova() {
     ready "Kilonova from $(readlink "$STATE/checkout")"
 }
 
-await_ready() { await_process "$1" is_ready "$1"; }
-is_ready() { awk '/^== started/ {ready = 0} /^ready/ {ready = 1} END {exit !ready}' "$STATE/log/$1.log"; }
+await_ready() { await_process "$1" has_logged "$1" ^ready; }
 
 restart_kilonova() { # restart_kilonova CHECKOUT
     [ -d "$1/kilonova" ] || fail "$1 is not a checkout of Kilonova."

@@ -1,8 +1,6 @@
 # shellcheck shell=bash
 # The services that start only on request. All of it runs on the controller, and can be repeated.
 
-OPTIONAL_VENV=$ROOT/.venv-manila-cyborg
-
 up_barbican() {
     configure barbican barbican.conf every-service.conf
     populate barbican
@@ -13,8 +11,8 @@ up_barbican() {
     ready Barbican
 }
 
-use_optional_venv() { # for the rest of this shell, and the processes that it starts
-    VENV=$OPTIONAL_VENV PATH=$OPTIONAL_VENV/bin:$PATH
+use_venv() { # use_venv GROUP: for the rest of this shell, and the processes that it starts
+    VENV=$ROOT/.venv-$1 PATH=$ROOT/.venv-$1/bin:$PATH
     START_VARIABLES=("PATH=$PATH" "PYTHONPATH=$SETUP/drivers")
 }
 
@@ -22,7 +20,7 @@ create_database() { sql -e "CREATE DATABASE IF NOT EXISTS $1 CHARACTER SET utf8m
 
 up_manila() (
     local config=(--config-file "$ETC/manila.conf")
-    use_optional_venv
+    use_venv manila-cyborg
     install "$SETUP/mount" "$STATE/bin/"
     configure manila manila.conf every-service.conf
     create_database manila
@@ -39,7 +37,7 @@ up_manila() (
 
 up_cyborg() (
     local n config=(--config-file "$ETC/cyborg.conf")
-    use_optional_venv
+    use_venv manila-cyborg
     configure cyborg cyborg.conf every-service.conf
     create_database cyborg
     once cyborg-tables cyborg-dbsync "${config[@]}" upgrade

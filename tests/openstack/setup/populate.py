@@ -32,6 +32,11 @@ ENDPOINTS = {
     "barbican": ("key-manager", "http://controller:9311"),
     "manila": ("shared-file-system", "http://controller:8786/v2"),
     "cyborg": ("accelerator", "http://controller:6666/v2"),
+    "heat": ("orchestration", "http://198.51.100.10:8004/v1/%(project_id)s"),  # guests know no name of the controller
+    "heat-cfn": ("cloudformation", "http://198.51.100.10:8000/v1"),
+    "octavia": ("load-balancer", "http://controller:9876"),
+    "designate": ("dns", "http://controller:9001"),
+    "ironic": ("baremetal", "http://controller:6385"),
 }
 
 
@@ -100,6 +105,47 @@ def check_device(host):
     assert found.json()["resource_providers"]
 
 
+def heat():
+    register("heat")
+    register("heat-cfn")
+    named(KEYSTONE, "role", "heat_stack_user")
+    domain = named(KEYSTONE, "domain", "heat")
+    user = named(KEYSTONE, "user", "heat_admin", domain_id=domain, password=PASSWORD)
+    KEYSTONE.put(f"/domains/{domain}/users/{user}/roles/{named(KEYSTONE, 'role', 'admin')}")
+
+
+def check_heat_engine():
+    """Fail until Heat's engine responds."""
+    ADMIN.get("/build_info", endpoint_filter={"service_type": "orchestration"}, timeout=20)
+
+
+def ceilometer():
+    add_user("ceilometer", "service", "admin", "service")
+
+
+def octavia():
+    """Amphorae boot from tiny."""
+    register("octavia")
+    glance = adapter.Adapter(ADMIN, endpoint_override="http://controller:9292/v2")
+    glance.put(f"/images/{glance.get('/images?name=tiny').json()['images'][0]['id']}/tags/amphora")
+
+
+def print_amphora_network():
+    neutron = adapter.Adapter(ADMIN, endpoint_override="http://controller:9696/v2.0")
+    service = {"project_id": named(KEYSTONE, "project", "service")}
+    network = named(neutron, "network", "amphorae", **service)
+    named(neutron, "subnet", "amphorae", network_id=network, cidr="10.8.0.0/24", ip_version=4, **service)
+    print(network)
+
+
+def designate():
+    register("designate")
+
+
+def ironic():
+    register("ironic")
+
+
 def image(name, file):
     glance = adapter.Adapter(ADMIN, endpoint_override="http://controller:9292/v2")
     if not glance.get(f"/images?name={name}").json()["images"]:
@@ -147,5 +193,6 @@ def flavors():
 if __name__ == "__main__":
     required = (identity, image, networks, volumes, check_pools, flavors)
     optional = (barbican, manila, share_type, check_share_pools, cyborg, check_device)
-    parts = {part.__name__: part for part in (*required, *optional)}
+    consumers = (heat, check_heat_engine, ceilometer, octavia, print_amphora_network, designate, ironic)
+    parts = {part.__name__: part for part in (*required, *optional, *consumers)}
     parts[sys.argv[1]](*sys.argv[2:])

@@ -104,6 +104,10 @@ await_process() { # await_process NAME COMMAND...: the same, but fails as soon a
 
 ended_or() { has_ended "$1" || "${@:2}"; }
 
+has_logged() { # has_logged NAME PATTERN: since its last start
+    awk -v "pattern=$2" '/^== started/ {found = 0} $0 ~ pattern {found = 1} END {exit !found}' "$STATE/log/$1.log"
+}
+
 once() { # once NAME COMMAND...: unless it has succeeded for this state directory
     local log=$STATE/log/setup-$1.log
     [ ! -e "$STATE/done/$1" ] || return 0

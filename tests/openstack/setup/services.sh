@@ -113,6 +113,7 @@ up_ovn() {
 
 up_neutron() {
     configure neutron neutron.conf "${NEUTRON_TEMPLATES[@]}" every-service.conf
+    [ ! -e "$STATE/done/neutron-designate" ] || render neutron consumers/neutron-designate.conf >>"$ETC/neutron.conf"
     once neutron-tables neutron-db-manage --config-file "$ETC/neutron.conf" upgrade heads
     serve neutron 9696 neutron.conf neutron.wsgi.api:application
     await_api neutron http://controller:9696

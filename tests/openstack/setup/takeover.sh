@@ -8,8 +8,7 @@ NEUTRON_TEMPLATES=(takeover/neutron.conf)
 
 install_variant() {
     install_services nova
-    ln -sf /usr/lib/python3/dist-packages/{libvirt.py,libvirtmod.cpython-311-x86_64-linux-gnu.so} \
-        "$ROOT/.venv-nova/lib/python3.11/site-packages/"
+    link_libvirt "$ROOT/.venv-nova"
 }
 
 make_nova_databases() { # make_nova_databases NAME: with empty tables, and etc/NAME.conf and etc/NAME-placement.conf for them

@@ -16,7 +16,7 @@ NETWORKS = f"{FIXED},172.24.4.0/24,198.51.100.0/24"
 TEMPLATES = [ROOT / f"tests/{folder}/tempest/tempest.conf" for folder in ("suites", "guests", "openstack")]
 
 
-def configure(folder):
+def configure(folder, *more_templates):
     admin, state = User("admin", "admin"), Path(os.environ["KILONOVA_TEST_OPENSTACK"])
     _add_multiattach_type(admin)
     public = admin.network.get("/networks?name=public")["networks"][0]["id"]
@@ -42,7 +42,7 @@ def configure(folder):
         "extensions": ",".join(row["alias"] for row in admin.network.get("/extensions")["extensions"]),
     }
     settings = RawConfigParser()
-    for template in TEMPLATES:
+    for template in (*TEMPLATES, *more_templates):
         settings.read_string(template.read_text().format(**values))
     (folder / "locks").mkdir(parents=True, exist_ok=True)
     with (folder / "tempest.conf").open("w") as file:

@@ -1,0 +1,2 @@
+sources: [{name: all, meters: ["*"], sinks: [file]}]
+sinks: [{name: file, publishers: ["file://@STATE@/state/ceilometer/samples?json"]}]
