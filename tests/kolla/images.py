@@ -45,7 +45,8 @@ def build(folder):
         builder.build(ROOT, wheel, "next")
         context = folder / "helpers"
         context.mkdir()
-        shutil.copy(Path(__file__).with_name("Containerfile"), context)
+        for name in ("Containerfile", "qemu-hook"):
+            shutil.copy(Path(__file__).with_name(name), context)
         shutil.copy(ROOT / "tests/openstack/setup/qemu-system-x86_64", context)
         for name in ("kolla-toolbox", "nova-libvirt"):
             tag = f"--tag=localhost/openstack.kolla/{name}:test"
