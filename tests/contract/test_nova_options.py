@@ -13,7 +13,13 @@ from kilonova.conf.option_classes import HARMLESS, LIBRARIES, find_entry
 from kilonova.conf.unsupported_options import HYPERVISOR, KEYS, LIBVIRT, PROCESSES, STOPPING, WARNING
 from tools.nova_options import describe
 
-PARTLY_APPLIED = {"DEFAULT.cert", "DEFAULT.compute_driver", "libvirt.images_type", "libvirt.virt_type"}
+PARTLY_APPLIED = {
+    "DEFAULT.cert",
+    "DEFAULT.compute_driver",
+    "glance.api_servers",
+    "libvirt.images_type",
+    "libvirt.virt_type",
+}
 
 # Facts of applied options that differ from Nova's, and why. This list may only shrink.
 DIFFERENCES = {

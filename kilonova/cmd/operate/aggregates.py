@@ -58,8 +58,7 @@ def _audit(arguments: argparse.Namespace) -> int:
 
     try:
         conf = config_options.load(arguments)
-        # Use Placement's configuration, which lacks compute's options for other services.
-        cloud = open_cloud(arguments, config_options.load(arguments, "placement"))
+        cloud = open_cloud(arguments, conf)
         if isinstance(cloud, str):
             return _report_failure(cloud)
         findings = aggregate_audit.audit(_read_cloud_state(cloud, conf))
