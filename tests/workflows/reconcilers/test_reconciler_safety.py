@@ -112,8 +112,12 @@ def test_the_event_of_a_deleted_port_takes_only_its_interface_even_while_the_ser
 
 
 def test_a_guest_does_not_start_without_its_accelerators(cloud):
+    (uuid,) = booted(cloud)
+    server = get_server(cloud, uuid)
+    assert accelerators.describe_bound(cloud.api, server) == []
+    server.flavor["extra_specs"] = {"accel:device_profile": "fpga"}
     with pytest.raises(accelerators.AcceleratorsMissing):
-        accelerators.describe_bound(cloud.api, ids.new_uuid())
+        accelerators.describe_bound(cloud.api, server)
 
 
 def test_a_restored_cell_database_costs_no_guest_port_attachment_or_allocation(cloud):
