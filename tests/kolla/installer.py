@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+from functools import partial
 from itertools import count
 
 from tests.openstack.access import CLOUD, ETC, HOSTS, control, wait_long
@@ -43,14 +44,8 @@ def read_start_times():
 
 
 def await_health():
-    """Wait until every container runs, and passes the health check that kolla-ansible gave it."""
-
-    def list_unhealthy():
-        states = {key: row["State"] for key, row in inspect_containers().items() if key[1] != "kolla_toolbox"}
-        return {
-            key: state
-            for key, state in states.items()
-            if not state["Running"] or state["Health"]["Status"] != "healthy"
-        }
-
-    wait_long(lambda: not list_unhealthy(), explain=list_unhealthy)
+    """Wait until every container passes the health check that kolla-ansible gave it. This Podman has no timers."""
+    for host, name in inspect_containers():
+        command = [CLOUD, "on", host, "podman", "healthcheck", "run", name]
+        if name != "kolla_toolbox":
+            wait_long(lambda run=command: subprocess.call(run) == 0, explain=partial(podman, host, "logs", name))

@@ -46,7 +46,10 @@ put /etc/hostname <<<"$name"
 put /etc/resolv.conf </dev/null
 printf 'd /run/%s\n' netns lock/nova libvirt nova | put /etc/tmpfiles.d/kolla.conf # in place of `bootstrap-servers`
 printf '%s\n' "HostKey $state/etc/ssh-key" "AuthorizedKeysFile $state/etc/ssh-key.pub" 'StrictModes no' | put /etc/ssh/sshd_config.d/key.conf
-ln -sf "$checkout/build/kolla/podman/bin/podman" "$root/usr/bin/podman"
+put /usr/bin/podman 755 <<END
+#!/bin/sh
+CONTAINERS_CONF=/etc/containers/containers.conf exec $checkout/build/kolla/podman/bin/podman "\$@"
+END
 put /usr/bin/virsh 755 <<<'#!/bin/sh
 exec podman exec nova_libvirt virsh "$@"'
 ln -sfn /var/lib/containers/storage/volumes/nova_compute/_data "$root/var/lib/kilonova-compute" # for leftovers.py

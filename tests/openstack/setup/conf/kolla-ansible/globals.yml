@@ -8,6 +8,7 @@ kolla_internal_vip_address: 198.51.100.1
 nova_compute_virt_type: qemu
 openstack_service_workers: 2
 nova_compute_startup_delay: 0
+prechecks_enable_host_ntp_checks: false # all machines have one clock
 kolla_toolbox_extra_volumes: "{{ default_extra_volumes + ['@KOLLA_VENV@:@KOLLA_VENV@:ro'] }}"
 
 # kolla's limits for libvirt can exceed those of the machine.
