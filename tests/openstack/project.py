@@ -229,6 +229,21 @@ class Server:
         self.becomes(then)
         return body
 
+    def act_on_its_host(self):
+        """Run actions that keep a server on its host, and yield the name of each when it has ended."""
+        for action, value, status in (
+            ("pause", None, "PAUSED"),
+            ("unpause", None, "ACTIVE"),
+            ("os-stop", None, "SHUTOFF"),
+            ("os-start", None, "ACTIVE"),
+            ("reboot", {"type": "HARD"}, "ACTIVE"),
+            ("rescue", {}, "RESCUE"),
+            ("unrescue", None, "ACTIVE"),
+            ("rebuild", {"imageRef": self.project.tiny}, "ACTIVE"),
+        ):
+            self.act(action, value, then=status)
+            yield action
+
     def console(self):
         response = self._compute.send("POST", f"{self.path}/action", {"os-getConsoleOutput": {}})
         return response.json()["output"] if response.ok else ""

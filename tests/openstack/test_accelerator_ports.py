@@ -139,18 +139,8 @@ def test_a_server_has_the_functions_of_its_ports_until_it_is_deleted(project, ne
     allocations = project.admin.placement.get(f"/allocations/{server.id}")["allocations"]
     assert (len(arqs), allocations[arq["device_rp_uuid"]]["resources"]) == (3, {"FPGA": 3})
 
-    for action, value, status in (
-        ("pause", None, "PAUSED"),
-        ("unpause", None, "ACTIVE"),
-        ("os-stop", None, "SHUTOFF"),
-        ("os-start", None, "ACTIVE"),
-        ("reboot", {"type": "HARD"}, "ACTIVE"),
-        ("rescue", {}, "RESCUE"),
-        ("unrescue", None, "ACTIVE"),
-        ("rebuild", {"imageRef": project.tiny}, "ACTIVE"),
-    ):
-        server.act(action, value, then=status)
-    assert list_arqs(project).keys() == arqs.keys()
+    for action in server.act_on_its_host():
+        assert list_arqs(project).keys() == arqs.keys(), action
     assert [show_port(project, port["id"])["binding:profile"] for port in shown] == [
         port["binding:profile"] for port in shown
     ]

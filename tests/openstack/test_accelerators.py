@@ -64,17 +64,7 @@ def test_a_server_has_the_devices_of_its_profile_until_it_is_deleted(project):
 def test_a_server_keeps_its_devices_while_it_stays_on_its_host(project):
     server = project.boot(flavorRef=project.new_accelerator_flavor(1))
     before = arqs(server)
-    for action, value, status in (
-        ("pause", None, "PAUSED"),
-        ("unpause", None, "ACTIVE"),
-        ("os-stop", None, "SHUTOFF"),
-        ("os-start", None, "ACTIVE"),
-        ("reboot", {"type": "HARD"}, "ACTIVE"),
-        ("rescue", {}, "RESCUE"),
-        ("unrescue", None, "ACTIVE"),
-        ("rebuild", {"imageRef": project.tiny}, "ACTIVE"),
-    ):
-        server.act(action, value, then=status)
+    for action in server.act_on_its_host():
         assert arqs(server) == before, action
     server.booted().snapshot()
     for action, value in (
