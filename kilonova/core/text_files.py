@@ -65,7 +65,11 @@ def find_odd_space(text: str) -> str | None:
 
 def read_json(path: str | Path) -> Any:
     """Return the document in a JSON file. Raises FileInvalid."""
-    text = read_text(path)
+    return parse_json(path, read_text(path))
+
+
+def parse_json(path: str | Path, text: str) -> Any:
+    """Return the document in the text of a JSON file. Raises FileInvalid."""
     try:
         return json.loads(text)
     except ValueError as error:

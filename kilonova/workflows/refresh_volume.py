@@ -18,6 +18,7 @@ from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.compute.servers.storage.attachment_refresh import NoSuchAttachment, RefreshVolume, get_device
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
+from kilonova.workflows.engine.state_machine import CANCELLED
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
@@ -68,8 +69,8 @@ def refresh_volume() -> Workflow[RefreshVolume, RefreshState]:
         Step(
             "disconnect",
             disconnect,
-            NOTHING,
-            why="The volume service connects a volume to a host only once.",
+            keep_former,
+            why="The volume service connects a volume to a host only once. If it refuses, the old attachment stays.",
             tries=TRIES,
         ),
         Step("connect", connect, NOTHING, why="The volume service exports the volume to the connector.", tries=TRIES),
@@ -101,6 +102,18 @@ def disconnect(api: ApiContext, run: RefreshRun) -> None:
     """Delete the former attachments."""
     for attachment in run.state.replaced:
         api.volumes.delete_attachment(run.ctx, attachment)
+
+
+def keep_former(api: ApiContext, run: RefreshRun) -> Done[RefreshState] | None:
+    """Give the block device its former attachment back, if the volume service has failed to delete it."""
+    if run.failure is None or run.failure.step != "disconnect" or run.failure.code == CANCELLED:
+        return None
+    existing = block_device_volumes.list_attachments(api, run.params.volume, run.subject)
+    former = [row["id"] for row in existing if row["id"] in run.state.replaced and row["status"] == "attached"]
+    if not former:
+        return None
+    device = _get_device(api, run)
+    return Done(write=lambda connection: block_devices.update(connection, device.uuid, attachment_id=former[0]))
 
 
 def connect(api: ApiContext, run: RefreshRun) -> Done[Any]:

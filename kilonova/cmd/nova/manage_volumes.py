@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from kilonova.cmd.nova.manage_servers import NOT_FOUND_CODES, SERVER
 from kilonova.cmd.support import table_output
 from kilonova.cmd.support.database_actions import Action, HostAction, Option, build_flag, open_cells
+from kilonova.core import text_files
 from kilonova.core.errors import Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -70,13 +71,17 @@ def _get_connector(arguments: argparse.Namespace, conf: Any) -> int:
 def _read_connector(path: Path) -> dict[str, Any]:
     """Read a connector from a file. Raises ConnectorFileMissing and ConnectorFileInvalid."""
     try:
-        connector = json.loads(path.read_bytes())
+        data = path.read_bytes()  # PowerShell's `>` writes UTF-16
+        connector = text_files.parse_json(path, data.decode(json.detect_encoding(data)))
     except FileNotFoundError:
         raise ConnectorFileMissing(path=path) from None
     except OSError as error:
         raise ConnectorFileInvalid(path=path, reason=(error.strerror or str(error)).lower()) from None
-    except (ValueError, RecursionError):
-        raise ConnectorFileInvalid(path=path, reason="it is not JSON") from None
+    except UnicodeError:
+        raise ConnectorFileInvalid(path=path, reason="it is neither UTF-8 nor UTF-16") from None
+    except text_files.FileInvalid as error:
+        reason = f"line {error.line}: {error.cause}" if error.line else error.cause
+        raise ConnectorFileInvalid(path=path, reason=reason) from None
     if not (isinstance(connector, dict) and isinstance(connector.get("host"), str)):
         raise ConnectorFileInvalid(path=path, reason="it names no host")
     return connector

@@ -94,6 +94,39 @@ def test_an_attachment_that_could_not_be_replaced_is_left_alone(operator):
     assert (operator.get_attachment(), complete.called) == (before, False)
 
 
+def test_an_attachment_that_cinder_cannot_delete_stays_in_use(operator):
+    operator.stop()
+    before, delete = operator.get_attachment(), HttpVolumes.delete_attachment
+
+    def refuse_connected(volumes, ctx, attachment):
+        if attachment == before:
+            raise VolumeUnusable(volume="v", reason="its backend is down")
+        return delete(volumes, ctx, attachment)
+
+    with mock.patch.object(HttpVolumes, "delete_attachment", refuse_connected):
+        operator.refresh(1)
+    assert "its backend is down" in operator.err
+    assert operator.get_attachment() == before
+    act(operator.cloud.demo, operator.server, "os-start", until="ACTIVE")
+
+
+def test_a_connector_file_may_come_from_windows_and_its_mistakes_are_named(operator):
+    operator.stop()
+    for encoding in ("utf-8-sig", "utf-16"):
+        operator.connector.write_text(json.dumps(CONNECTOR, indent=1), encoding, newline="\r\n")
+        operator.refresh()
+    for data, cause in (
+        (b"", "the file is empty"),
+        (b'{\n"host": "sim-0001",\n}', "line 2: this is not valid JSON: a comma follows the last item"),
+        (b'{"host": "sim-0001", "ip": "\\ud800"}', "not valid JSON"),
+        (b'{"host": "caf\xe9"}', "neither UTF-8 nor UTF-16"),
+        (b"[" * 100_000, "nested too deeply"),
+    ):
+        operator.connector.write_bytes(data)
+        operator.refresh(3)
+        assert cause in operator.err
+
+
 def test_the_server_cannot_start_until_a_conductor_has_finished_what_the_command_left(operator):
     operator.stop()
     before = operator.get_attachment()
