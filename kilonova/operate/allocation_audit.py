@@ -27,6 +27,7 @@ from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.resource_request import to_query
 
 ORPHAN, MISSING, HOST, AMOUNT = "orphan", "missing", "host", "amount"
+CHECKS: Final = (ORPHAN, MISSING, HOST, AMOUNT)
 _COMPUTE_TYPES: Final = (None, "INSTANCE", "MIGRATION")
 _ENDED: Final = frozenset(
     ("completed", "confirmed", "reverted", "cancelled")

@@ -13,7 +13,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from dataclasses import field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
@@ -28,9 +28,11 @@ if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
     from kilonova.cmd.support.operator_clients import CloudClients
     from kilonova.operate.allocation_audit import AllocationAuditor, FirstPass, Mismatch
+    from kilonova.operate.placement.allocations_by_host import ConsumerAllocations
     from kilonova.operate.placement.integrity_check import Finding
     from kilonova.sql.engine import Database
 
+    Pages = Iterator[list[ConsumerAllocations]]
     Services = CloudClients | str | KilonovaError
     """The cloud's clients; or why there are none, as a text if the database can be checked alone."""
 
@@ -139,48 +141,81 @@ def _open_cloud(arguments: argparse.Namespace, conf: Any) -> Services:
 def _check(
     arguments: argparse.Namespace, conf: Any, database: Database | None, services: Services, report: AuditReport
 ) -> None:
-    """Check the database if it is in use, and then compare with the servers. Raises what prevents either."""
+    """Check the database if it is Kilonova's, and then compare with the servers. Raises what prevents either."""
     from kilonova.sql import connectivity
 
     if database is not None:
         connectivity.wait(database, arguments.wait, report=config_options.print_notice)
     with nullcontext() if database is None else connectivity.translate_errors(database):
-        if database is None or not _is_in_use(database, services):
+        if database is None or not _can_check(database, services, report):
             database = None
             report.notes.append("No database was checked: Placement's API does not use one of Kilonova's that is here.")
         elif not (arguments.consumer or arguments.provider or arguments.cell):
-            _check_database(database, report)
+            _check_database(database, report)  # even if it seems unused: the API omits the providers of a damaged tree
         if isinstance(services, KilonovaError):
             raise services
         if not isinstance(services, str):
-            _check_servers(arguments, conf, database, services, report)
+            _check_servers(arguments, conf, _read_allocations(conf, database, services, report), services, report)
         elif report.codes == "kilonova" or arguments.only_database:
             report.notes.append(f"Servers were not compared: {services}")
         else:
             report.failure = f"Servers were not compared: {services}"
 
 
-def _is_in_use(database: Database, services: Services) -> bool:
-    """Return False if the cloud's Placement is known to have another database. Raises the errors of the schema."""
-    from kilonova.clients.rest import RemoteForbidden, RemoteUnavailable
-    from kilonova.operate.placement import database_in_use
+def _can_check(database: Database, services: Services, report: AuditReport) -> bool:
+    """Return whether the database has this release's tables. If not, raise its error, unless it is unused."""
     from kilonova.placement.store.db_sync import REVISIONS
     from kilonova.sql import migrate
 
-    if not isinstance(services, str | KilonovaError):
+    try:
+        migrate.require(database, REVISIONS)
+    except KilonovaError:
+        if isinstance(services, str | KilonovaError):
+            raise
         revision = migrate.get_revision(database)
-        if revision in (None, migrate.INCOMPLETE) or migrate.is_openstack_revision(revision):
-            return False
-        with suppress(RemoteUnavailable, RemoteForbidden):  # a damaged database may be the cause
-            if not database_in_use.is_served_by(database, services.placement):
-                return False
-    migrate.require(database, REVISIONS)
+        is_ours = revision not in (None, migrate.INCOMPLETE) and not migrate.is_openstack_revision(revision)
+        if is_ours and _is_in_use(database, services, report):
+            raise
+        return False
     return True
 
 
+def _is_in_use(database: Database, services: CloudClients, report: AuditReport) -> bool:
+    """Return whether the cloud's Placement uses the database. If it does not answer, one with providers counts."""
+    from kilonova.clients.rest import RemoteForbidden, RemoteUnavailable
+    from kilonova.operate.placement import database_in_use
+
+    try:
+        return database_in_use.is_served_by(database, services.placement)
+    except (RemoteUnavailable, RemoteForbidden) as error:  # a damaged database may be the cause
+        if not database_in_use.read_generations(database):
+            raise
+        report.notes.append(f"It is not known whether Placement uses this database: {error.text}")
+        return True
+
+
+def _read_allocations(conf: Any, database: Database | None, services: CloudClients, report: AuditReport) -> Pages:
+    """Return the consumers, from the database if it is in use, else from the API. Raises RegionsDiffer."""
+    from kilonova.operate.placement import allocations_by_host, allocations_from_api, database_in_use
+
+    if database is not None and _is_in_use(database, services, report):
+        if conf.placement.endpoint_override:  # the credentials may select the Compute API of another region
+            allocations_from_api.require_same_region(database_in_use.read_generations(database), services.compute)
+        return allocations_by_host.iter_pages(database)
+    if database is not None:
+        report.notes.append("Allocations were read through Placement's API, whose providers are not the database's.")
+    return allocations_from_api.iter_pages(services.placement_rest, services.compute)
+
+
 def _create_report(arguments: argparse.Namespace) -> AuditReport:
+    from kilonova.operate import allocation_audit
+    from kilonova.operate.placement import integrity_check
+
     report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
     report.wants = lambda finding: not arguments.check or finding.check in arguments.check
+    checks = (*integrity_check.CHECKS, *allocation_audit.CHECKS)
+    if unknown := [name for name in arguments.check if name not in checks]:
+        report.unknown.append(f"There is no check {to_printable(', '.join(unknown))}. Choose from {', '.join(checks)}.")
     return report
 
 
@@ -189,6 +224,7 @@ class AuditReport:
     """The problems that one audit of Placement found, and the repairs that it made.
 
     failure: why the checks could not finish.
+    unknown: messages about a check, server or provider that was named, but does not exist.
     limit: maximum number of repairs.
     codes: the set of exit codes to use, a key of EXIT_CODES.
     wants: a filter that selects the problems to report.
@@ -199,8 +235,10 @@ class AuditReport:
     rows: list[tuple[str, str, str, str, str]] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     failure: str = ""
+    unknown: list[str] = field(default_factory=list)
     wrong: int = 0
     repaired: int = 0
+    planned: int = 0
     beyond: int = 0
     limit: int | None = None
     codes: str = "kilonova"
@@ -218,20 +256,24 @@ class AuditReport:
         if not finding.warning:
             self.wrong += 1
             if self.fix:
-                done = (_WOULD if can else "") if self.dry_run else self._repair(mend)
+                done = (self._plan_repair() if can else "") if self.dry_run else self._repair(mend)
         result = "Warning" if finding.warning else "Wrong"
         self.rows.append((finding.check, result, finding.subject, finding.text, done))
 
     def show(self, form: str) -> int:
         """Print the findings and return the exit code."""
         table_output.show(COLUMNS, self.rows, form, empty="")
-        for note in self.notes:
+        for note in (*self.notes, *self.unknown):
             config_options.print_notice(note)
         if self.failure:
             print(f"kilonova: {self.failure}", file=sys.stderr)
-        else:
+        elif self.wrong or not self.unknown:
             config_options.print_notice(self._format_summary())
         return EXIT_CODES[self.codes](self)
+
+    def _plan_repair(self) -> str:
+        self.planned += 1
+        return _WOULD if self.limit is None or self.planned <= self.limit else f"left: {_LIMIT_REACHED}"
 
     def _repair(self, mend: Callable[[], str]) -> str:
         if self.limit is not None and self.repaired >= self.limit:
@@ -300,28 +342,43 @@ def _check_database(database: Database, report: AuditReport) -> None:
 
 
 def _check_servers(
-    arguments: argparse.Namespace, conf: Any, database: Database | None, services: CloudClients, report: AuditReport
+    arguments: argparse.Namespace, conf: Any, pages: Pages, services: CloudClients, report: AuditReport
 ) -> None:
     """Compare servers with their allocations, and confirm each difference after a pause.
 
     Surplus allocations are deleted first, which makes room for missing ones.
     """
     from kilonova.operate import allocation_audit
-    from kilonova.operate.placement import allocations_by_host, allocations_from_api
 
     age = timedelta(seconds=arguments.age)
     cloud = allocation_audit.AllocationAuditor(services.servers, services.placement, age, force=arguments.force)
-    if database is None:
-        pages = allocations_from_api.iter_pages(services.placement_rest, services.compute)
-    else:
-        pages = allocations_by_host.iter_pages(database)
     first_pass = cloud.find_mismatches(pages)
     report.notes += _describe_coverage(first_pass, arguments.age)
     first_pass.suspects = [candidate for candidate in first_pass.suspects if _matches_filters(arguments, candidate)]
     if arguments.cell:
         first_pass.suspects = _filter_by_cell(conf, arguments.cell, first_pass.suspects)
+    if not first_pass.suspects and (unknown := _describe_unknown_id(arguments, services)):
+        report.unknown.append(unknown)
     for suspect in _recheck(cloud, first_pass, arguments.pause):
         report.add(suspect.finding, lambda suspect=suspect: cloud.repair(suspect), can=cloud.can_repair(suspect))  # type: ignore[misc]
+
+
+def _describe_unknown_id(arguments: argparse.Namespace, services: CloudClients) -> str:
+    """Return a message if --consumer or --provider names nothing, so that nothing was checked; otherwise ""."""
+    from kilonova.clients.placement import ProviderNotFound
+    from kilonova.clients.rest import RemoteUnavailable
+
+    consumer, placement = arguments.consumer, services.placement
+    try:
+        if arguments.provider:
+            placement.get_provider_allocations(arguments.provider)
+        if consumer and not (services.servers.show(consumer) or placement.get_allocations(consumer)["allocations"]):
+            return f"There is no server or consumer with the id {to_printable(consumer)}."
+    except ProviderNotFound:
+        return f"There is no resource provider with the id {to_printable(arguments.provider)}."
+    except RemoteUnavailable:
+        pass  # the result from the database is still valid
+    return ""
 
 
 def _filter_by_cell(conf: Any, cell: str, suspects: list[Mismatch]) -> list[Mismatch]:

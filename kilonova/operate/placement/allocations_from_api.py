@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from datetime import timedelta
 from typing import Final
 
@@ -20,16 +20,20 @@ class RegionsDiffer(Conflict):
     message = "Placement has none of the Compute API's hosts: choose one region with [placement] region_name."
 
 
+def require_same_region(providers: Collection[str], compute: RestClient) -> None:
+    """Raise RegionsDiffer if no provider is a host of the Compute API: all their allocations would look orphaned."""
+    if providers and HttpAggregates(compute).get_hosts_by_node().keys().isdisjoint(providers):
+        raise RegionsDiffer
+
+
 def iter_pages(rest: RestClient, compute: RestClient) -> Iterator[list[ConsumerAllocations]]:
     """Yield all consumers that have allocations, by provider. The API does not show their age, so all count as old.
 
-    Raises RegionsDiffer, because the allocations of another region would all look orphaned.
+    Raises RegionsDiffer.
     """
     placement = HttpPlacement(rest)
     providers = {row["uuid"]: row for row in placement.list_providers()}
-    nodes = HttpAggregates(compute).get_hosts_by_node()
-    if providers and providers.keys().isdisjoint(nodes):
-        raise RegionsDiffer
+    require_same_region(providers, compute)
     roots = {uuid: providers[row["root_provider_uuid"]]["name"] for uuid, row in providers.items()}
     sharing = {row["uuid"] for row in placement.list_providers(required=SHARING)}
     seen: set[str] = set()

@@ -16,15 +16,16 @@ def is_served_by(database: Database, placement: HttpPlacement) -> bool:
 
     Each claim changes a generation. The database is read before and after the API, so concurrent changes do not count.
     """
-    before = _read_generations(database)
+    before = read_generations(database)
     shown = {row["uuid"]: row["generation"] for row in placement.list_providers()}
-    after = _read_generations(database)
+    after = read_generations(database)
     lasting = before.keys() & after.keys()
     return shown.keys() <= before.keys() | after.keys() and all(
         uuid in shown and before[uuid] <= shown[uuid] <= after[uuid] for uuid in lasting
     )
 
 
-def _read_generations(database: Database) -> dict[str, int]:
+def read_generations(database: Database) -> dict[str, int]:
+    """Return the generations of the database's providers, by UUID."""
     with database.read() as connection:
         return {row.uuid: row.generation for row in connection.execute(_GENERATIONS)}

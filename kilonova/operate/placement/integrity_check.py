@@ -41,6 +41,7 @@ class Finding:
 
 USED, CAPACITY, NO_INVENTORY, OVER, IDLE, TREE = "used", "capacity", "no-inventory", "over-capacity", "idle", "tree"
 PROJECT = "project-usage"
+CHECKS: Final = (USED, NO_INVENTORY, CAPACITY, IDLE, PROJECT, TREE, OVER)
 
 _same_inventory = sa.and_(
     allocations.c.provider_id == inventories.c.provider_id, allocations.c.class_id == inventories.c.class_id

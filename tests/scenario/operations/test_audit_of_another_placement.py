@@ -4,11 +4,13 @@ import json
 import os
 import sqlite3
 from contextlib import closing
+from unittest import mock
 
 import pytest
 
+from kilonova.clients.aggregates import HttpAggregates
 from kilonova.clients.placement import HttpPlacement
-from kilonova.clients.rest import FixedToken, RestClient
+from kilonova.clients.rest import FixedToken, RemoteUnavailable, RestClient
 from kilonova.cmd import nova_manage
 from kilonova.cmd.main import main
 from kilonova.core import ids
@@ -70,7 +72,7 @@ def test_the_allocations_are_read_and_repaired_through_the_api(scene, tmp_path, 
     assert main(["placement", "audit", "-f", "json", *options]) == 1
     out, err = capsys.readouterr()
     assert [row["subject"] for row in json.loads(out)] == [f"consumer {orphan}", f"server {server}"]
-    assert "No database was checked" in err
+    assert "No database was checked" in err or "read through Placement's API" in err
     assert main(["placement", "heal", *options]) == 0
     assert (get_held(placement, server), get_held(placement, orphan)) == (held, {})
 
@@ -93,3 +95,41 @@ def test_only_force_replaces_allocations_on_another_host(scene):
     assert get_held(placement, server) != held
     assert nova_manage.run(["placement", "heal_allocations", "--instance", server, "--force", *options]) == 0
     assert get_held(placement, server) == held
+
+
+def test_an_unused_database_is_not_reported_as_sound_while_placement_is_unreachable(scene):
+    with mock.patch.object(HttpPlacement, "list_providers", side_effect=RemoteUnavailable("It does not answer.")):
+        assert main(["placement", "audit", *scene[0], "--age", "600"]) == 2
+
+
+def test_the_database_of_another_regions_placement_is_not_healed(scene, tmp_path, capsys):
+    options, placement, _, held = scene
+    hold(placement, foreign := ids.new_uuid(), *held)
+    (more := tmp_path / "more.conf").write_text(f"[placement_database]\nconnection = sqlite:///{tmp_path}/other.db")
+    with mock.patch.object(HttpAggregates, "get_hosts_by_node", return_value={ids.new_uuid(): "elsewhere"}):
+        assert main(["placement", "heal", *options, "--config-file", str(more)]) == 2
+    assert "none of the Compute API's hosts" in capsys.readouterr().err
+    assert get_held(placement, foreign)
+
+
+def test_a_tree_that_hides_its_provider_from_the_api_is_repaired(scene, tmp_path, capsys):
+    (more := tmp_path / "more.conf").write_text(f"[placement_database]\nconnection = sqlite:///{tmp_path}/other.db")
+    with closing(sqlite3.connect(tmp_path / "other.db")) as connection, connection:
+        connection.execute("UPDATE resource_providers SET root_id = NULL WHERE id = 1")
+    shown = scene[1].list_providers()[1:]
+    capsys.readouterr()
+    with mock.patch.object(HttpPlacement, "list_providers", return_value=shown):
+        main(["placement", "heal", "--check", "tree", "-f", "json", *scene[0], "--config-file", str(more)])
+    assert [(row["check"], row["done"]) for row in json.loads(capsys.readouterr().out)] == [("tree", "repaired")]
+
+
+def test_a_filter_that_names_nothing_is_reported(scene, capsys):
+    options, unknown = scene[0], ids.new_uuid()
+    assert main(["placement", "audit", "--check", "orphans", *options]) == 0
+    assert main(["placement", "audit", "--consumer", "web", *options]) == 0
+    assert nova_manage.run(["placement", "heal_allocations", "--instance", unknown, *options]) == 4
+    assert nova_manage.run(["placement", "audit", "--resource_provider", unknown, *options]) == 0
+    err = capsys.readouterr().err
+    for missing in ("check orphans", "server or consumer with the id web", f"resource provider with the id {unknown}"):
+        assert f"There is no {missing}." in err
+    assert "No problems found" not in err

@@ -105,6 +105,13 @@ def test_no_more_is_repaired_than_asked_for() -> None:
     assert done == [0, 1]
 
 
+def test_a_dry_run_plans_no_more_repairs_than_asked_for() -> None:
+    made = AuditReport(True, True, limit=1)
+    for can in (False, True, True):
+        made.add(WRONG, lambda: "never asked", can=can)
+    assert [row[-1] for row in made.rows] == ["", "would be repaired", "left: --max-count is reached"]
+
+
 def test_a_check_that_is_not_asked_for_is_neither_shown_nor_repaired() -> None:
     made = AuditReport(True, False, wants=lambda finding: finding.check == "orphan")
     made.add(WRONG, lambda: "never asked")
