@@ -4,6 +4,7 @@ import json
 import platform
 import re
 import runpy
+import shutil
 import subprocess
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from kilonova.cmd.main import COMMANDS
 from tools import debian_package
 from tools.distribution import ROOT, build
-from tools.programs import Failure
+from tools.programs import Failure, run
 
 UNITS = {
     "kilonova-libvirt-agent.service": "agent --config-file /etc/agent.conf",
@@ -81,6 +82,29 @@ def test_the_order_of_restarts_is_that_of_the_manual_and_has_every_unit():
     assert order == (*re.findall(r"\w+", " ".join(cells)), "agent")
     units = "".join(file.read_text() for file in (ROOT / "examples/systemd").glob("*.service"))
     assert set(re.findall(r"ExecStart=/opt/kilonova/bin/kilonova (\w+)", units)) == set(order) <= set(COMMANDS)
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(not shutil.which("dpkg"), reason="needs dpkg")
+def test_a_later_installation_of_libvirt_triggers_the_package_after_libvirt_is_configured(tmp_path):
+    profile, calls = "/etc/apparmor.d/usr.lib.libvirt.virt-aa-helper", tmp_path / "calls"
+    packages = {
+        "kilonova": {"DEBIAN/triggers": (ROOT / "packaging/debian/triggers").read_text()},
+        "libvirt": {"DEBIAN/conffiles": f"{profile}\n", profile[1:]: "", "lib/systemd/system/libvirtd.service": ""},
+    }
+    (tmp_path / "root/var/lib/dpkg").mkdir(parents=True)
+    options = (f"--root={tmp_path}/root", "--log=/dev/null", "--force-not-root,script-chrootless,bad-path")
+    for name, files in packages.items():
+        files["DEBIAN/control"] = f"Package: {name}\nVersion: 1\nArchitecture: all\n"
+        files["DEBIAN/postinst"] = f"#!/bin/sh\necho {name} $1 >>{calls}\n"
+        for path, text in files.items():
+            (tmp_path / name / path).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name / path).write_text(text)
+        run(tmp_path, "chmod", "-R", "755", name)
+        run(tmp_path, "dpkg-deb", "--build", name)
+        run(tmp_path, "dpkg", *options, "--unpack", f"{name}.deb")  # this also runs the pending triggers, as apt may
+        run(tmp_path, "dpkg", *options, "--configure", name)
+    assert calls.read_text().splitlines()[-2:] == ["libvirt configure", "kilonova triggered"]
 
 
 def test_each_entry_of_the_lock_file_is_installed_with_its_hashes_except_libvirts():
