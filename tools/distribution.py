@@ -28,10 +28,11 @@ def list_tracked(root: Path) -> list[str]:
 
 
 def copy_tracked(root: Path, target: Path) -> None:
-    """Copy the files that git tracks to `target`, including uncommitted changes."""
+    """Copy the files that git tracks to `target`, including uncommitted changes, with the modes that git has."""
     for name in list_tracked(root):
         (target / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(root / name, target / name)
+        shutil.copyfile(root / name, target / name)
+        (target / name).chmod(0o755 if (root / name).stat().st_mode & 0o100 else 0o644)
 
 
 def build(root: Path, target: Path, kinds: Collection[str] = ("wheel",)) -> list[Path]:
@@ -84,8 +85,10 @@ def _compute_checksum(file: Path) -> str:
 
 
 def _call_build_hook(hook: str, source: Path, target: Path, timestamp: int) -> Path:
-    """Call a build hook (PEP 517) of the locked setuptools. A fixed timestamp makes the wheel reproducible."""
-    program = f"from setuptools import build_meta; print(build_meta.{hook}({str(target)!r}))"
+    """Call a build hook (PEP 517) of the locked setuptools. A fixed time and umask make the wheel reproducible."""
+    program = (
+        f"import os; os.umask(0o022); from setuptools import build_meta; print(build_meta.{hook}({str(target)!r}))"
+    )
     return target / run(source, sys.executable, "-c", program, SOURCE_DATE_EPOCH=str(timestamp)).splitlines()[-1]
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import filecmp
 import hashlib
 import json
+import os
 import re
 import sys
 import tarfile
@@ -62,6 +64,21 @@ def test_the_wheel_has_no_module_that_shadows_nova_or_placement(tmp_path: Path) 
     (wheel,) = (file for file in build(ROOT, tmp_path) if file.suffix == ".whl")
     with zipfile.ZipFile(wheel) as opened:
         assert {re.split("[-/.]", name)[0] for name in opened.namelist()} == {"kilonova"}
+
+
+@pytest.mark.full
+def test_the_wheel_is_the_same_whatever_the_umask_of_the_checkout_and_the_build(tmp_path: Path) -> None:
+    (expected,) = (file for file in build(ROOT, tmp_path / "usual") if file.suffix == ".whl")
+    checkout, usual = tmp_path / "checkout", os.umask(0o077)
+    try:
+        run(ROOT, "git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, checkout)
+        copy_tracked(ROOT, checkout)
+        run(checkout, "git", "add", "--all", "--force")
+        run(checkout, "chmod", "-R", "go=", "kilonova", "LICENSE")
+        build(checkout, tmp_path)
+    finally:
+        os.umask(usual)
+    assert filecmp.cmp(tmp_path / expected.name, expected, shallow=False)
 
 
 @pytest.mark.parametrize(
