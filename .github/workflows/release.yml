@@ -64,5 +64,5 @@ jobs:
         run: |
           rm dist/kilonova-*-kolla-images.tar  # a release takes no file above 2 GiB
           awk -v version="${GITHUB_REF_NAME#v}" '/^## / { inside = $2 == version; next } inside' CHANGELOG.md |
-            sed -E "s|\]\(([^):#]+[)#])|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1|g" >notes.md
+            sed -E "s|\]\(#|](CHANGELOG.md#|g; s|\]\(([^):#]+[)#])|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1|g" >notes.md
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Kilonova ${GITHUB_REF_NAME#v}" --notes-file notes.md dist/*
