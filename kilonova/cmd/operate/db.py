@@ -129,6 +129,11 @@ def list_targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     placement_conf = config_options.load(arguments, "placement")
     conf_by_kind = {kind: placement_conf if kind == "placement" else conf for kind in GROUPS}
     configured = {kind for kind, group in GROUPS.items() if database_urls.is_configured(conf_by_kind[kind], group)}
+    if not (configured or config_options.list_files(arguments)):
+        config_options.print_notice(
+            f"Warning: There is no configuration file, so the default SQLite files in {conf.state_path} are used."
+            " Name the deployment's file with --config-file."
+        )
     chosen = set(arguments.kinds or configured or GROUPS)
     cell = (schema_sync.prepare_cell, schema_sync.CELL_REVISIONS, _check_cell)
     if "api" in chosen:

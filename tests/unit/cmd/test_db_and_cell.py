@@ -461,6 +461,14 @@ def test_a_command_creates_no_databases_where_nothing_is_configured(tmp_path, mo
     assert list(tmp_path.iterdir()) == []
 
 
+def test_a_sync_without_a_configuration_file_says_which_databases_it_uses(tmp_path, monkeypatch, cli):
+    monkeypatch.setattr("kilonova.cmd.support.config_options.DEFAULT_FILE", default := tmp_path / "kilonova.conf")
+    monkeypatch.setattr("kilonova.conf.groups.default.STATE_PATH.default", str(tmp_path / "state"))
+    assert f"the default SQLite files in {tmp_path / 'state'} are used" in cli(["db", "sync"]).err
+    default.touch()
+    assert cli(["db", "sync"]).err == ""
+
+
 @pytest.mark.parametrize("words", ["db version", "cell list_cells", "placement db version"])
 def test_a_default_file_in_a_closed_directory_is_named_in_the_error(tmp_path, monkeypatch, cli, words):
     class Closed(type(tmp_path)):
