@@ -82,7 +82,8 @@ def test_it_replaces_a_manual_installation_and_starts_nothing_by_itself(undistur
     assert host.run(f"{UNITS}; find /etc/systemd/system -name 'kilonova-*'") == ""
     host.run(f"units={AGENT}; {start}")
     host.await_agent()
-    assert host.run("kilonova --version; dpkg --verify kilonova") == f"kilonova {__version__}"
+    verify = "dpkg --verify kilonova | sed '\\|^missing */usr/share/doc/|d'"  # the host's dpkg excludes documentation
+    assert host.run(f"kilonova --version; {verify}") == f"kilonova {__version__}"
     assert host.run(f"systemctl show -P FragmentPath {AGENT}") == f"/lib/systemd/system/{AGENT}.service"
 
 
