@@ -99,7 +99,13 @@ def run(arguments: argparse.Namespace, conf: Any, compute_conf: Any, missing: Ki
 
 
 def _find_usage_error(arguments: argparse.Namespace, conf: Any) -> str | None:
-    """Return the reason why --force or --cell cannot be used. Raises the errors of the API database."""
+    """Return the reason why --check, --force or --cell cannot be used. Raises the errors of the API database."""
+    from kilonova.operate import allocation_audit
+    from kilonova.operate.placement import integrity_check
+
+    checks = (*integrity_check.CHECKS, *allocation_audit.CHECKS)
+    if unknown := [name for name in arguments.check if name not in checks]:
+        return f"There is no check {to_printable(', '.join(unknown))}. Choose from {', '.join(checks)}."
     if arguments.force and not arguments.consumer:
         return "--force needs the id of a server."
     if arguments.cell and arguments.consumer:
@@ -208,14 +214,8 @@ def _read_allocations(conf: Any, database: Database | None, services: CloudClien
 
 
 def _create_report(arguments: argparse.Namespace) -> AuditReport:
-    from kilonova.operate import allocation_audit
-    from kilonova.operate.placement import integrity_check
-
     report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
     report.wants = lambda finding: not arguments.check or finding.check in arguments.check
-    checks = (*integrity_check.CHECKS, *allocation_audit.CHECKS)
-    if unknown := [name for name in arguments.check if name not in checks]:
-        report.unknown.append(f"There is no check {to_printable(', '.join(unknown))}. Choose from {', '.join(checks)}.")
     return report
 
 
@@ -224,7 +224,7 @@ class AuditReport:
     """The problems that one audit of Placement found, and the repairs that it made.
 
     failure: why the checks could not finish.
-    unknown: messages about a check, server or provider that was named, but does not exist.
+    unknown: the message if the server or provider that was named does not exist.
     limit: maximum number of repairs.
     codes: the set of exit codes to use, a key of EXIT_CODES.
     wants: a filter that selects the problems to report.
@@ -235,7 +235,7 @@ class AuditReport:
     rows: list[tuple[str, str, str, str, str]] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     failure: str = ""
-    unknown: list[str] = field(default_factory=list)
+    unknown: str = ""
     wrong: int = 0
     repaired: int = 0
     planned: int = 0
@@ -263,11 +263,11 @@ class AuditReport:
     def show(self, form: str) -> int:
         """Print the findings and return the exit code."""
         table_output.show(COLUMNS, self.rows, form, empty="")
-        for note in (*self.notes, *self.unknown):
+        for note in self.notes:
             config_options.print_notice(note)
         if self.failure:
             print(f"kilonova: {self.failure}", file=sys.stderr)
-        elif self.wrong or not self.unknown:
+        else:
             config_options.print_notice(self._format_summary())
         return EXIT_CODES[self.codes](self)
 
@@ -285,7 +285,7 @@ class AuditReport:
 
     def _format_summary(self) -> str:
         if not self.wrong:
-            return "No problems found."
+            return self.unknown or "No problems found."
         return f"{self.wrong} wrong, {self.repaired} repaired." if self.fix else f"{self.wrong} wrong."
 
 
@@ -357,8 +357,8 @@ def _check_servers(
     first_pass.suspects = [candidate for candidate in first_pass.suspects if _matches_filters(arguments, candidate)]
     if arguments.cell:
         first_pass.suspects = _filter_by_cell(conf, arguments.cell, first_pass.suspects)
-    if not first_pass.suspects and (unknown := _describe_unknown_id(arguments, services)):
-        report.unknown.append(unknown)
+    if not first_pass.suspects:
+        report.unknown = _describe_unknown_id(arguments, services)
     for suspect in _recheck(cloud, first_pass, arguments.pause):
         report.add(suspect.finding, lambda suspect=suspect: cloud.repair(suspect), can=cloud.can_repair(suspect))  # type: ignore[misc]
 

@@ -125,7 +125,7 @@ def test_a_tree_that_hides_its_provider_from_the_api_is_repaired(scene, tmp_path
 
 def test_a_filter_that_names_nothing_is_reported(scene, capsys):
     options, unknown = scene[0], ids.new_uuid()
-    assert main(["placement", "audit", "--check", "orphans", *options]) == 0
+    assert main(["placement", "audit", "--check", "orphans", *options]) == 2
     assert main(["placement", "audit", "--consumer", "web", *options]) == 0
     assert nova_manage.run(["placement", "heal_allocations", "--instance", unknown, *options]) == 4
     assert nova_manage.run(["placement", "audit", "--resource_provider", unknown, *options]) == 0
