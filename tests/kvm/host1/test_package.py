@@ -74,6 +74,11 @@ def test_it_is_not_installed_over_a_manual_installation(undisturbed_guest, host)
     assert get_pid(host, AGENT) == agent
 
 
+def test_its_trigger_is_a_conffile_of_libvirt(guest, host):
+    path = host.run("dpkg-deb --info /srv/kilonova_this.deb triggers").split()[-1]
+    assert path in host.run("dpkg-query -W -f '${Conffiles}' libvirt-daemon-system").split()
+
+
 def test_it_replaces_a_manual_installation_and_starts_nothing_by_itself(undisturbed_guest, host):
     """The host first loses the AppArmor rules of the manual, so that those of the package are tested."""
     host.run(f"rm /etc/apparmor.d/local/kilonova-*; truncate -s 0 {INCLUDES}; apparmor_parser -r -T {HELPER}")
@@ -143,6 +148,7 @@ def test_a_purge_keeps_disks_databases_and_configuration(undisturbed_guest, host
     assert f"{undisturbed_guest.id}/disk " in kept
     host.run("apt-get purge kilonova")
     assert host.run(list_kept) == kept
+    assert host.run("ls -A /opt") == ""
     assert host.run(f"cat {INCLUDES}; find /etc/apparmor.d /etc/systemd /etc/logrotate.d -name 'kilonova*'") == ""
     host.run(f"apparmor_parser --skip-kernel-load --skip-cache {HELPER}")
 

@@ -60,8 +60,3 @@ def test_each_path_has_kilonovas_name_so_that_none_is_novas_and_none_gives_privi
     files = [str(path.relative_to(tree)) for path in tree.rglob("*") if not path.is_dir()]
     assert [name for name in files if "kilonova" not in name or name.startswith("etc/sudoers")] == []
     assert [name for name in files if name.startswith("usr/bin/")] == ["usr/bin/kilonova"]
-
-
-def test_a_later_installation_of_libvirt_triggers_it():
-    path = run(ROOT, "dpkg-deb", "--info", PACKAGE, "triggers").split()[-1]
-    assert run(ROOT, "dpkg-query", "--search", path) == f"libvirt-daemon-system: {path}"
