@@ -149,6 +149,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (KilonovaError, ConfigError) as error:
         _print_error(error, parsed)
         return 1
+    except UnicodeEncodeError as error:
+        print(f"kilonova: {describe_unencodable(error)}", file=sys.stderr)
+        return 2
     except BrokenPipeError:  # standard output was closed, for example by `head`
         sys.stderr.close()
         return 1
@@ -157,6 +160,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
             raise
         print(f"kilonova: {error.filename or 'the output'} cannot be written: the disk is full.", file=sys.stderr)
         return 2  # for some commands, 1 is a result
+
+
+def describe_unencodable(error: UnicodeEncodeError) -> str:
+    """Return the message for a text that cannot be stored or sent, such as an argument that is not UTF-8."""
+    wrong = ascii(error.object[error.start : error.end])  # the rest may be a password
+    return f"An argument or another text has {wrong}, which is not valid in {error.encoding.upper()}."
 
 
 def _print_error(error: KilonovaError | ConfigError, parsed: argparse.Namespace) -> None:

@@ -78,6 +78,8 @@ def run(arguments: Sequence[str]) -> int:
         return _fail(str(error), _EXIT_UNSUPPORTED)
     except (KilonovaError, ConfigError) as error:
         return _fail(str(error), category.failure)
+    except UnicodeEncodeError as error:
+        return _fail(main.describe_unencodable(error), category.failure)
     except BrokenPipeError:  # standard output was closed, for example by `grep -q`
         return category.failure
     except Exception:

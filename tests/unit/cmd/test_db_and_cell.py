@@ -461,6 +461,15 @@ def test_a_command_creates_no_databases_where_nothing_is_configured(tmp_path, mo
     assert list(tmp_path.iterdir()) == []
 
 
+def test_an_argument_that_is_not_utf_8_is_refused_without_a_traceback(site):
+    message = "An argument or another text has '\\udcff', which is not valid in UTF-8.\n"
+    site.run("db", "sync")
+    site.run("cell", "delete_cell", "--cell_uuid", os.fsdecode(b"a\xff"), code=2)
+    assert site.err == f"kilonova: {message}"
+    site.manage("image_property", "show", os.fsdecode(b"a\xff"), "hw_disk_bus", code=1)
+    assert site.err == f"nova-manage: {message}"
+
+
 def test_a_sync_without_a_configuration_file_says_which_databases_it_uses(tmp_path, monkeypatch, cli):
     monkeypatch.setattr("kilonova.cmd.support.config_options.DEFAULT_FILE", default := tmp_path / "kilonova.conf")
     monkeypatch.setattr("kilonova.conf.groups.default.STATE_PATH.default", str(tmp_path / "state"))
