@@ -9,8 +9,7 @@ import msgspec
 
 from kilonova.bus.guest import GuestSpec, Image, Vif
 from kilonova.compute.servers import flavor_image_validation
-from kilonova.compute.servers.key_access import has_tpm
-from kilonova.core import image_properties, json, states
+from kilonova.core import image_properties, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.requests import Alias
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
@@ -41,16 +40,6 @@ def find_common(rows: Mapping[str, list[Row]]) -> Iterator[Obstacle]:
         yield Obstacle(subject, *_STATES[instance["vm_state"]])
     else:
         yield from _find_open_migrations(subject, rows["migrations"])
-    if rows["share_mapping"]:
-        yield Obstacle(subject, "It has Manila shares.", "Detach them before the switch, and attach them afterwards.")
-    if not instance["host"]:
-        return
-    if has_tpm(instance["flavor"].get("extra_specs") or {}, _get_image_properties(instance)):
-        yield Obstacle(subject, "It has an emulated TPM, whose state cannot be handed over.", _REPLACE)
-    for device in rows["block_device_mapping"]:
-        connection = json.loads(device["connection_info"] or "{}")
-        if (connection.get("data") or connection).get("encrypted"):
-            yield Obstacle(subject, f"Its volume {device['volume_id']} is encrypted.", f"Detach it. Or: {SHELVE}")
 
 
 def _find_open_migrations(subject: str, migrations: list[Row]) -> Iterator[Obstacle]:
@@ -83,18 +72,10 @@ def find_for_import(source: NovaServer, server: ConvertedServer, aliases: Mappin
         if device["volume_id"] and not device["attachment_id"]:
             remedy = "Stop the server, and run `nova-manage volume_attachment refresh`."
             yield Obstacle(subject, f"Its volume {device['volume_id']} has no attachment.", remedy)
-    if instance["host"] and instance["ephemeral_gb"] and not any(map(_is_ephemeral, devices)):
-        problem = "Its ephemeral disk is disk.local, which a resize has added without a block device mapping."
-        yield Obstacle(subject, problem, f"Copy its data elsewhere, because it is lost. Then: {SHELVE}")
     if source.instance["ephemeral_key_uuid"] or any(row["encrypted"] for row in source.rows["block_device_mapping"]):
         yield Obstacle(subject, "Its local disks are encrypted.", "Copy its data to a new server, and delete it.")
     if reason := _find_refused_setting(instance, aliases):
         yield Obstacle(subject, reason, _REPLACE)
-
-
-def _is_ephemeral(device: Row) -> bool:
-    is_blank = (device["source_type"], device["destination_type"]) == ("blank", "local")
-    return is_blank and device["guest_format"] != "swap"
 
 
 def _find_refused_setting(instance: Row, aliases: Mapping[str, Alias]) -> str | None:

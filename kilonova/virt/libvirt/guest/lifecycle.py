@@ -23,6 +23,7 @@ from kilonova.core import states
 from kilonova.core.errors import TryAgain
 from kilonova.disk_images.files import is_full
 from kilonova.virt.driver import GuestFailed, GuestState, GuestUnharmed, Keep
+from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
 from kilonova.virt.libvirt.guest import consoles, device_paths, domains, nova_definitions, tpm_encryption
@@ -77,12 +78,17 @@ def confirm_claim(host: Hypervisor, server: str) -> None:
     ownership.confirm(host, host.get_directory(server))
 
 
-def validate(host: Hypervisor, guest: GuestSpec) -> None:
-    """Raise GuestAborted or GuestFailed if the guest's flavor or image is refused. Changes nothing."""
+def validate(host: Hypervisor, guest: GuestSpec, cells: Sequence[CellFacts] | None = None) -> None:
+    """Raise GuestAborted or GuestFailed if the guest's flavor or image is refused. Changes nothing.
+
+    cells: the host's NUMA nodes, if it is another machine.
+    """
     support_matrix.check(guest)
     if not guest.strict:  # only the image is new
         support_matrix.check(replace(guest, strict=True, flavor={}, vifs=(), disks=(), accelerators=()))
-    domain.build_domain_xml(host, Record.from_spec(guest), (), cells=resources.get_cells(host))
+    domain.build_domain_xml(
+        host, Record.from_spec(guest), (), cells=resources.get_cells(host) if cells is None else cells
+    )
 
 
 def has_shared_files(host: Hypervisor, server: str) -> bool:

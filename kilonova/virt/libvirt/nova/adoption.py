@@ -11,32 +11,24 @@ import os
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
-from xml.etree import ElementTree as ET
-
-from msgspec.structs import replace
 
 from kilonova.bus.adoption import AdoptHost, Adoption
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import Conflict
-from kilonova.core.pci.mdev import MediatedDevice
-from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import device_paths, domains, lifecycle
+from kilonova.virt.libvirt.guest import device_paths, domains
 from kilonova.virt.libvirt.guest.domain_metadata import Record
-from kilonova.virt.libvirt.host import compute_id, nova_domains
+from kilonova.virt.libvirt.host import compute_id, nova_domains, resources
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain
 from kilonova.virt.libvirt.network import interfaces, os_vif_ports
-from kilonova.virt.libvirt.nova import inspection
-from kilonova.virt.libvirt.storage import block_connections, disks, image_cache, image_cache_records, shared_connections
+from kilonova.virt.libvirt.nova import guest_facts, inspection
+from kilonova.virt.libvirt.storage import block_connections, image_cache, image_cache_records, shared_connections
 from kilonova.virt.libvirt.storage.ceph import ownership
 from kilonova.virt.libvirt.storage.guest_files import QCOW2
 
 LOG = logging.getLogger(__name__)
-
-_MDEVS: Final = Path("/sys/bus/mdev/devices")
 
 
 class AdoptionRefused(Conflict):
@@ -68,15 +60,19 @@ def adopt(host: Hypervisor, state_path: Path, ask: Callable[[AdoptHost], Adoptio
     with errors.translate(host.name):
         _refuse(host, [f"{row.subject}: {row.problem} {row.remedy}" for row in inspection.inspect_host(host)[1]])
         found = {domain.UUIDString(): (domain, is_ours) for domain, is_ours in nova_domains.list_domains(host)}
-        choices = {uuid: inspection.read_choices(host, domains.read_xml(domain)) for uuid, (domain, _) in found.items()}
-    reply = ask(AdoptHost(host.name, node_uuid, choices))
+        facts = {uuid: guest_facts.read(host, domains.read_xml(domain)) for uuid, (domain, _) in found.items()}
+    reply = ask(AdoptHost(host.name, node_uuid, {uuid: row.choices for uuid, row in facts.items()}))
     with errors.translate(host.name):
-        specs = {spec.uuid: _add_devices(spec, domains.read_xml(found[spec.uuid][0])) for spec in reply.guests}
+        specs = {spec.uuid: guest_facts.add_devices(spec, facts[spec.uuid]) for spec in reply.guests}
         problems = (
-            f"{inspection.describe(domain)}: {problem}"
+            f"{inspection.describe(domain)}: {problem} {remedy}"
             for uuid, (domain, is_ours) in found.items()
             if uuid in specs or not is_ours
-            for problem in _compare(host, domain, specs.get(uuid))
+            for problem, remedy in (
+                guest_facts.find_conflicts(host, resources.get_cells(host), facts[uuid], specs[uuid])
+                if uuid in specs
+                else [guest_facts.UNKNOWN_SERVER]
+            )
         )
         _refuse(host, list(problems))
         adopted = AdoptedHost.create(state_path, str(reply.node), node_uuid)
@@ -113,59 +109,6 @@ def _find_nova_compute() -> Iterator[int]:
             names = [Path(os.fsdecode(word)).name for word in (process / "cmdline").read_bytes().split(b"\0")[:2]]
             if names[0].startswith("python") and "nova-compute" in names and int(process.name) != os.getpid():
                 yield int(process.name)
-
-
-def _add_devices(spec: GuestSpec, xml: ET.Element) -> GuestSpec:
-    """Add the host's devices that a guest has for its flavor. Nova's databases name mediated devices nowhere."""
-    of_ports = {vif.pci_slot for vif in spec.vifs}
-    managed = {
-        _format_address(next(device.iterfind("source/address"))): device.get("managed") == "yes"
-        for device in xml.iterfind("devices/hostdev[@type='pci']")
-    }
-    addresses = tuple(address for address in managed if spec.pci_requests and address not in of_ports)
-    uuids = (
-        []
-        if spec.flavor.get("extra_specs", {}).get("accel:device_profile")
-        else [element.attrib["uuid"] for element in xml.iterfind("devices/hostdev[@type='mdev']/source/address")]
-    )
-    mdevs = tuple(
-        MediatedDevice(
-            uuid, (_MDEVS / uuid).resolve(strict=True).parent.name, (_MDEVS / uuid / "mdev_type").resolve().name
-        )
-        for uuid in uuids
-    )
-    unmanaged = tuple(address for address in addresses if not managed[address])
-    return replace(spec, pci_devices=addresses, unmanaged_pci_devices=unmanaged, mdevs=mdevs)
-
-
-def _format_address(element: ET.Element) -> str:
-    parts = {name: int(element.attrib[name], 16) for name in ("domain", "bus", "slot", "function")}
-    return "{domain:04x}:{bus:02x}:{slot:02x}.{function:x}".format_map(parts)
-
-
-def _compare(host: Hypervisor, domain: Domain, spec: GuestSpec | None) -> Iterator[str]:
-    """Yield the reasons why a guest would not be the same after Kilonova has started it again."""
-    if spec is None:
-        yield "Its server is deleted, unknown or on another host. Remove the domain with virsh, and its directory."
-        return
-    xml = domains.read_xml(domain)
-    expected = {
-        disks.get_file_name(spec, disk): (disk.device or "").rpartition("/")[2]
-        for disk in spec.disks
-        if disk.source == "blank"
-    }
-    for disk in inspection.list_local_disks(host, xml):
-        if disk.name.startswith("disk.eph") and expected.get(disk.name, "")[2:] != disk.target[2:]:
-            yield f"Its {disk.name} is {disk.target}, which its block device mappings do not say. {inspection.SHELVE}"
-    attached = {domains.get_volume_id(element) for element in xml.iterfind("devices/disk")} - {None}
-    for volume in sorted(map(str, attached - {disk.volume_id for disk in spec.disks})):
-        yield f"It has the volume {volume}, and its server has not. Detach the disk with virsh."
-    try:
-        lifecycle.validate(host, spec)
-        for vif in spec.vifs:
-            interfaces.check_binding(host, vif)
-    except (GuestAborted, GuestFailed) as error:
-        yield f"Kilonova could not start it again: {error.details['reason']}"
 
 
 def _adopt_guest(host: Hypervisor, domain: Domain, spec: GuestSpec) -> None:

@@ -21,6 +21,7 @@ from kilonova.virt.libvirt.storage.ceph import cluster
 from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, RAW
 
 SHELVE: Final = "Shelve and offload its server before the switch, and unshelve it afterwards."
+CHANGE_SETTINGS: Final = "Resize or rebuild its server to settings that Kilonova supports."
 _REPLACE: Final = "Copy its data to a new server without this feature, and delete it."
 _CONFIG_DRIVE: Final = "disk.config"
 _UNSUPPORTED: Final = {
