@@ -31,12 +31,27 @@ class Obstacle:
     """Something that blocks the switch.
 
     dispensable: it concerns only rows that no existing server needs, so the operator may leave them out.
+    kind: a name for scripts; those of an import are in `obstacle_kinds`.
     """
 
     subject: str
     problem: str
     remedy: str
     dispensable: bool = False
+    kind: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """Something that is not written as it was read.
+
+    what: a sentence that is the same for all similar repairs.
+    detail: what is particular to this one, such as a volume's id.
+    """
+
+    subject: str
+    what: str
+    detail: str = ""
 
 
 @dataclass
@@ -51,6 +66,7 @@ class Report:
     copied: Counter[str] = field(default_factory=Counter)
     left_out: Counter[tuple[str, str]] = field(default_factory=Counter)
     obstacles: list[Obstacle] = field(default_factory=list)
+    repairs: list[Repair] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     written: int = 0
 
