@@ -132,6 +132,11 @@ def check_options(options: cfg.ConfigOpts, groups: Groups) -> None:
         )
 
 
+def parse_url(options: cfg.ConfigOpts) -> Any:
+    """Return the library's TransportURL of a bus's options."""
+    return messaging.TransportURL.parse(options)
+
+
 def _check_url(options: cfg.ConfigOpts) -> None:
     """Raise ConfigError if the transport URL is invalid. The message has no part of it, which may be a password."""
     try:

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.sql import external_database
-from kilonova.takeover import snapshot
+from kilonova.takeover import obstacle_kinds, snapshot
 from kilonova.takeover.problems import Obstacle
 
 _HEARTBEATS: Final = {"services": "{binary} on {host} (id {id})", "agents": "agent {id}"}
@@ -48,7 +48,7 @@ class ActivityWatch:
             f" and {len(changed) - _MAX_NAMES} more" if changed[_MAX_NAMES:] else ""
         )
         remedy = f"Stop all services of {self._product}, and whatever else writes to its databases."
-        return [Obstacle(self._product, f"It still writes: {names}.", remedy)]
+        return [obstacle_kinds.RUNNING.of(self._product, f"It still writes: {names}.", remedy)]
 
     def _read(self) -> dict[tuple[int, str], Any]:
         marks: dict[tuple[int, str], Any] = {}

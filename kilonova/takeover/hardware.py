@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from kilonova.core.numa.cpus import MAX_CPUS, list_cpus, to_mask
+from kilonova.core.numa.cpus import MAX_CPUS, list_cpus, parse, to_mask
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.pci.requests import PciRequest
 from kilonova.takeover.rows import Row, check_types
@@ -31,6 +31,8 @@ def topology_from_nova(fields: Row, *, on_host: bool) -> GuestTopology:
 
 
 def _cell_from_nova(number: int, cell: Row, policy: str, on_host: bool) -> GuestCell:
+    if "mem" in cell:  # as Juno has stored it
+        cell = cell | {"cpuset": list_cpus(parse(cell.get("cpus") or "")), "memory": cell["mem"].get("total", 0)}
     shared, dedicated = mask_from_nova(cell["cpuset"]), mask_from_nova(cell.get("pcpuset") or ())
     if policy == "dedicated":  # before Victoria, all CPUs were in `cpuset`
         shared, dedicated = 0, shared | dedicated
@@ -78,7 +80,9 @@ def pci_request_from_nova(fields: Row) -> PciRequest:
     document = {
         "id": fields.get("request_id") or fields.get("alias_name") or "",
         "count": fields["count"],
-        "specs": [{key: str(value) for key, value in spec.items() if value is not None} for spec in fields["spec"]],
+        "specs": [
+            {key: str(value) for key, value in spec.items() if value is not None} for spec in fields["spec"] or ()
+        ],
         "alias": fields.get("alias_name"),
         "numa_policy": fields.get("numa_policy"),
         "requester": fields.get("requester_id"),

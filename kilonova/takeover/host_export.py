@@ -9,12 +9,12 @@ from typing import Final
 from kilonova.core import json
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.takeover import obstacles, records, releases
+from kilonova.takeover.audit_import import USAGE_AUDIT
 from kilonova.takeover.destination import Destination
 from kilonova.takeover.problems import Obstacle
 from kilonova.takeover.rows import Row
 from kilonova.takeover.server_export import list_pci_requests
 from kilonova.takeover.server_import import describe_placement
-from kilonova.takeover.settings_import import USAGE_AUDIT
 from kilonova.takeover.snapshot import Snapshot
 
 _FREE: Final = {"status": "available", "instance_uuid": None, "request_id": None}

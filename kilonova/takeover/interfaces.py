@@ -12,15 +12,21 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.clients.network import Network
-from kilonova.compute.servers.network.port_binding import MIGRATING_TO, Vif
+from kilonova.compute.servers.network.port_binding import BINDING_FAILED, MIGRATING_TO, Vif
 from kilonova.core.pci.ports import DEVICE_PROFILE_KEY
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.port_resources import get_allocated
-from kilonova.takeover.rows import Row
+from kilonova.takeover.rows import Row, group_by
 
 _DEVICE_KEYS: Final = (
     "capabilities", "card_serial_number", "device_mac_address", "pci_slot", "pci_vendor_info", "pf_mac_address",
     "physical_network", "vf_num",
+)  # fmt: skip
+UNBOUND: Final = (None, "", "unbound", BINDING_FAILED)
+"""The binding types of a port that no host can plug."""
+_PORT_FIELDS: Final = (
+    "id", "device_id", "device_owner", "network_id", "mac_address", "fixed_ips", "status", "admin_state_up",
+    "created_at", "binding:vif_type", "binding:vif_details", "binding:vnic_type", "binding:profile",
 )  # fmt: skip
 _TUNNELS: Final = ("vxlan", "gre", "geneve")
 _MAX_LINK_NAME: Final = 14
@@ -57,36 +63,60 @@ class NeutronCache:
             self._networks[network] = next(iter(self._client.list_networks(ids=[network]) if self._client else ()), {})
         return self._networks[network]
 
+    def list_ports(self, servers: list[str]) -> dict[str, list[Row]] | None:
+        """Return the ports of servers, by server; None if Neutron is not to be contacted."""
+        if self._client is None:
+            return None
+        return group_by(self._client.list_ports(device_id=servers, fields=_PORT_FIELDS) if servers else (), "device_id")
+
+    def list_floating_ips(self, port: str) -> list[Row]:
+        """Return the floating IPs of a port, as its vif has them."""
+        rows = self._client.list_floatingips([port]) if self._client else []
+        return [{"address": row["floating_ip_address"], "fixed_address": row["fixed_ip_address"]} for row in rows]
+
     def get_resource_request(self, port: str) -> Row | None:
         """Return the resources that a port needs of its host, such as bandwidth."""
         ports = self._client.list_ports(id=[port]) if self._client else []
         return ports[0].get("resource_request") if ports else None
 
 
+def list_addresses(cached: Row) -> list[Row]:
+    """Return the fixed addresses of a VIF of Nova's info cache."""
+    return [row for subnet in cached["network"].get("subnets") or () for row in subnet.get("ips") or ()]
+
+
+def _get_version(row: Row) -> int:
+    return ip_address(row["address"]).version
+
+
 def from_nova(cached: Row, tags: Mapping[str, str], requests: Sequence[PciRequest], neutron: NeutronCache) -> Vif:
     """Convert a VIF of Nova's info cache. tags: by port id. requests: all PCI requests of the server."""
     port, network = cached["id"], cached["network"]
-    addresses = [address for subnet in network["subnets"] for address in subnet["ips"]]
+    addresses = list_addresses(cached)
     profile = {key: value for key, value in (cached.get("profile") or {}).items() if key != MIGRATING_TO}
     vif = {
         "id": port,
-        "network": {"id": network["id"], "label": network["label"] or "", "mtu": network["meta"].get("mtu")},
+        "network": {
+            "id": network["id"],
+            "label": network.get("label") or "",
+            "mtu": (network.get("meta") or {}).get("mtu"),
+        },
         "mac": cached["address"],
         "fixed_ips": [
             {
                 "address": row["address"],
                 "subnet_id": (neutron.find_subnet(network["id"], row["address"]) or {}).get("id", ""),
-                "version": row["version"],
+                "version": _get_version(row),
             }
             for row in addresses
         ],
         "floating_ips": [
-            {"address": floating["address"], "version": floating["version"], "fixed_address": row["address"]}
+            {"address": floating["address"], "version": _get_version(floating), "fixed_address": row["address"]}
             for row in addresses
-            for floating in row["floating_ips"]
+            for floating in row.get("floating_ips") or ()
         ],
         "vnic_type": cached.get("vnic_type") or "normal",
-        "vif_type": cached["type"],
+        "vif_type": cached.get("type") or "unbound",
         "details": cached.get("details") or {},
         "profile": profile,
         "tag": tags.get(port),

@@ -11,7 +11,7 @@ from kilonova.db.queries import services, takeover
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.http.read_only import READ_ONLY_HEADER
 from kilonova.sql.engine import Database
-from kilonova.takeover import records
+from kilonova.takeover import obstacle_kinds, records
 from kilonova.takeover.activity import ActivityWatch
 from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
 
@@ -22,15 +22,17 @@ def find_unmet_conditions(api: Database, transport: Transport, *, replaces_place
     """Yield an obstacle unless the latest comparison has passed, and the APIs that are replaced have stopped since."""
     comparison: dict[str, Any] | None = records.read_fact(api, records.COMPARISON)
     if comparison is None:
-        yield Obstacle("comparison", "The copy has not been compared with Nova.", _COMPARE)
+        yield obstacle_kinds.COMPARISON.of("comparison", "The copy has not been compared with Nova.", _COMPARE)
         return
     if comparison["unexplained"]:
         problem = f"It has {comparison['unexplained']} unexplained differences."
-        yield Obstacle("comparison", problem, f"Remove or accept them. {_COMPARE}")
+        yield obstacle_kinds.COMPARISON.of("comparison", problem, f"Remove or accept them. {_COMPARE}")
     apis = [("Nova", url) for url in comparison["nova_urls"]]
     for name, url in apis + ([("Placement", comparison["placement_url"])] if replaces_placement else []):
         if _is_responding(transport, url):
-            yield Obstacle(name, f"Its API still responds at {url}.", "Stop it: it sends no heartbeats, but it writes.")
+            yield obstacle_kinds.RUNNING.of(
+                name, f"Its API still responds at {url}.", "Stop it: it sends no heartbeats, but it writes."
+            )
 
 
 def _is_responding(transport: Transport, url: str) -> bool:
@@ -42,20 +44,22 @@ def _is_responding(transport: Transport, url: str) -> bool:
     return status < 500 and READ_ONLY_HEADER.lower() not in headers
 
 
-def switch(api: Database, watch: ActivityWatch, copy: Callable[[], Report], *, leave_out_damaged: bool) -> Report:
-    """Run a pass, and make the copy writable unless the report has obstacles.
-
-    leave_out_damaged: dispensable obstacles become warnings.
-    """
+def switch(api: Database, watch: ActivityWatch, copy: Callable[[], Report]) -> Report:
+    """Run a pass, and make the copy writable unless the report has obstacles, or a host is not checked."""
     report = copy()
     report.obstacles += watch.finish()
-    if leave_out_damaged:
-        report.warnings += [f"Left out: {row.subject}: {row.problem}" for row in report.obstacles if row.dispensable]
-        report.obstacles = [row for row in report.obstacles if not row.dispensable]
+    problem = "It has sent no result of a check."
+    report.obstacles += [obstacle_kinds.HOST_CHECK.of(f"host {host}", problem) for host in report.unchecked_hosts]
     if not report.obstacles:
         with api.write() as connection:
             takeover.set_phase(connection, takeover.SWITCHED)
     return report
+
+
+def list_awaited_hosts(cells: Cells) -> list[str]:
+    """Return the hosts that no agent has adopted, except those that the last pass has set aside."""
+    set_aside = (records.read_fact(cells.api, records.LAST_REPORT) or {}).get("set_aside", ())
+    return sorted(host for host, adopted in list_hosts(cells).items() if not adopted and host not in set_aside)
 
 
 def list_hosts(cells: Cells) -> dict[str, bool]:
@@ -71,7 +75,7 @@ def finish(cells: Cells, *, without_hosts: bool) -> None:
     """End the takeover: reconcilers repair. Raises TakeoverRefused before the switch, or if a host is missing."""
     if takeover.is_copy(cells.api) or takeover.get_phase(cells.api) is None:
         raise TakeoverRefused(reason="The switch has not been made: run `kilonova import nova --final` first.")
-    if not without_hosts and (missing := sorted(host for host, adopted in list_hosts(cells).items() if not adopted)):
+    if not without_hosts and (missing := list_awaited_hosts(cells)):
         raise TakeoverRefused(
             reason=f"No agent has adopted {', '.join(missing)}. Start their agents, or finish with --without-hosts and"
             " start them later."

@@ -14,6 +14,8 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.requests import Alias
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.db.queries.migrations import UNDER_WAY
+from kilonova.takeover import obstacle_kinds as kinds
+from kilonova.takeover.interfaces import UNBOUND
 from kilonova.takeover.problems import Obstacle
 from kilonova.takeover.rows import Row
 from kilonova.takeover.server_import import ConvertedServer
@@ -21,11 +23,10 @@ from kilonova.takeover.server_reading import NovaServer
 from kilonova.virt.libvirt import support_matrix
 
 SHELVE: Final = "Shelve and offload it before the switch, and unshelve it afterwards."
-_REPLACE: Final = "Resize or rebuild it to settings that Kilonova supports, or delete it."
 _STATES: Final = {
-    states.BUILDING: ("It is being built.", "Wait until it is built, or delete it."),
-    states.RESIZED: ("Its resize is not confirmed.", "Confirm or revert the resize."),
-    states.RESCUED: ("It is in rescue.", "Unrescue it."),
+    states.BUILDING: (kinds.BUILD, "It is being built."),
+    states.RESIZED: (kinds.RESIZE, "Its resize is not confirmed."),
+    states.RESCUED: (kinds.RESCUE, "It is in rescue."),
 }
 
 
@@ -33,49 +34,32 @@ def find_common(rows: Mapping[str, list[Row]]) -> Iterator[Obstacle]:
     """Yield what blocks both directions. rows: those of an existing server in a cell of Kilonova, by table."""
     (instance,) = rows["instances"]
     subject, task = describe_server(instance), instance["task_state"]
-    if task:
-        remedy = "Wait until it has ended. If it is stuck, end it with `openstack server set --state error`."
-        yield Obstacle(subject, f"It has the task {task}.", remedy)
-    elif instance["vm_state"] in _STATES:
-        yield Obstacle(subject, *_STATES[instance["vm_state"]])
+    if instance["vm_state"] in _STATES and (not task or instance["vm_state"] == states.BUILDING):
+        kind, problem = _STATES[instance["vm_state"]]
+        yield kind.of(subject, problem)
+    elif task:
+        yield kinds.TASK.of(subject, f"It has the task {task}.")
     else:
-        yield from _find_open_migrations(subject, rows["migrations"])
-
-
-def _find_open_migrations(subject: str, migrations: list[Row]) -> Iterator[Obstacle]:
-    for row in migrations:
-        if row["status"] == "done" and row["migration_type"] == "evacuation":
-            problem = f"Its evacuation has left a guest on {row['source_compute']}."
-            remedy = (
-                "Start that host's compute service, which removes it. If the host is gone, set the status of the"
-                " migration to completed in the database."
-            )
-            yield Obstacle(subject, problem, remedy)
-        elif row["status"] in UNDER_WAY:
-            remedy = "Wait until it has ended. If it ended long ago, set its status to error in the database."
-            yield Obstacle(subject, f"Its migration {row['uuid']} has the status {row['status']}.", remedy)
+        for row in (row for row in rows["migrations"] if row["status"] in UNDER_WAY):
+            problem = f"Its migration {row['uuid']} has the status {row['status']}."
+            yield kinds.TASK.of(subject, problem, "Wait until it has ended.")
 
 
 def find_for_import(source: NovaServer, server: ConvertedServer, aliases: Mapping[str, Alias]) -> Iterator[Obstacle]:
-    """Yield what keeps Kilonova from operating an existing server of Nova."""
-    instance, devices = server.instance, server.cell_rows["block_device_mapping"]
-    subject = describe_server(instance)
-    yield from find_common(server.cell_rows)
-    if not server.api_rows["request_specs"]:
-        yield Obstacle(subject, "It has no request spec.", "Restore the row of request_specs, or delete the server.")
+    """Yield what else keeps Kilonova from operating an existing server of Nova."""
+    instance, subject = server.instance, describe_server(server.instance)
+    if source.instance["vm_state"] not in states.STATUS:
+        yield kinds.STATE.of(subject, "Its vm_state is not a state of Nova.")
     if not (instance["host"] or instance["launched_at"]):
         return
-    if instance["host"] and not instance["compute_id"]:
-        remedy = "Start nova-compute there, or evacuate or delete the server."
-        yield Obstacle(subject, f"Its host {instance['host']} has no compute node {instance['node']}.", remedy)
-    for device in devices:
-        if device["volume_id"] and not device["attachment_id"]:
-            remedy = "Stop the server, and run `nova-manage volume_attachment refresh`."
-            yield Obstacle(subject, f"Its volume {device['volume_id']} has no attachment.", remedy)
-    if source.instance["ephemeral_key_uuid"] or any(row["encrypted"] for row in source.rows["block_device_mapping"]):
-        yield Obstacle(subject, "Its local disks are encrypted.", "Copy its data to a new server, and delete it.")
+    devices = source.rows["block_device_mapping"]
+    if source.instance["ephemeral_key_uuid"] or any(row.get("encrypted") for row in devices):
+        yield kinds.ENCRYPTED_DISKS.of(subject, "Its local disks are encrypted.")
+    for vif in instance["network_info"] if source.node_uuid else ():
+        if vif["vif_type"] in UNBOUND:
+            yield kinds.PORT_BINDING.of(subject, f"Its port {vif['id']} is not bound on {instance['host']}.")
     if reason := _find_refused_setting(instance, aliases):
-        yield Obstacle(subject, reason, _REPLACE)
+        yield kinds.HARDWARE.of(subject, reason)
 
 
 def _find_refused_setting(instance: Row, aliases: Mapping[str, Alias]) -> str | None:

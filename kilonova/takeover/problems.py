@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import field
+from dataclasses import field, replace
 from typing import Final
 
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 
-REPAIR: Final = "Correct the row, or delete it."
+REPAIR: Final = "Correct the row in the database."
+DAMAGED: Final = "damaged"
+LEFTOVER: Final = "leftover"
+"""The kinds of obstacles for rows that cannot be copied: an existing server needs the first, and none the second."""
+LEAVE_OUT: Final = "Switch without it, with --leave-out-damaged."
 
 
 class TakeoverRefused(Conflict):
@@ -47,11 +51,13 @@ class Repair:
 
     what: a sentence that is the same for all similar repairs.
     detail: what is particular to this one, such as a volume's id.
+    explains: glob patterns of the subjects and fields of a comparison that differ because of it.
     """
 
     subject: str
     what: str
     detail: str = ""
+    explains: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass
@@ -61,6 +67,8 @@ class Report:
     copied: numbers of objects by kind.
     left_out: numbers of rows by (table, reason).
     written: how many servers were new or had changed.
+    unchecked_hosts: those with libvirt that have sent no report, and are not set aside.
+    outdated_hosts: those with servers that have changed since their reports.
     """
 
     copied: Counter[str] = field(default_factory=Counter)
@@ -69,8 +77,16 @@ class Report:
     repairs: list[Repair] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     written: int = 0
+    unchecked_hosts: list[str] = field(default_factory=list)
+    outdated_hosts: list[str] = field(default_factory=list)
 
     def add_damage(self, subject: str, problem: object, *, dispensable: bool = False) -> None:
         """Record a row that cannot be copied."""
-        remedy = f"{REPAIR} --leave-out-damaged switches without it." if dispensable else REPAIR
-        self.obstacles.append(Obstacle(subject, str(problem), remedy, dispensable))
+        remedy, kind = (LEAVE_OUT, LEFTOVER) if dispensable else (REPAIR, DAMAGED)
+        self.obstacles.append(Obstacle(subject, str(problem), remedy, dispensable, kind))
+
+    def without_leftovers(self) -> Report:
+        """Return the report with a warning in place of each dispensable obstacle."""
+        warnings = [f"Left out: {row.subject}: {row.problem}" for row in self.obstacles if row.dispensable]
+        obstacles = [row for row in self.obstacles if not row.dispensable]
+        return replace(self, obstacles=obstacles, warnings=self.warnings + warnings)

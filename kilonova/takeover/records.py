@@ -39,8 +39,15 @@ PLACEMENT: Final = "placement"
 """In the API database: whether Placement is imported too."""
 HOST_PREFIX: Final = "host "
 """In a cell, followed by the UUID of a compute node: its service's version and its rows of `pci_devices`."""
+UNSERVED_NODES: Final = "unserved nodes"
+"""In a cell: Nova's rows of the compute nodes that have another hypervisor."""
+HOST_REPORT_PREFIX: Final = "report "
+"""In the API database, followed by the UUID of Nova's cell and a host: the latest result of `import host` there."""
+LAST_REPORT: Final = "last report"
+"""In the API database: what the latest pass has found, and the words of its command."""
 
 _READ = sa.select(facts.c.value).where(facts.c.name == sa.bindparam("b_name"))
+_READ_MANY = sa.select(facts.c.value).where(facts.c.name.startswith(sa.bindparam("b_name")))
 _DELETE = facts.delete().where(facts.c.name == sa.bindparam("b_name"))
 _INSERT = facts.insert()
 
@@ -53,6 +60,18 @@ def prepare(database: Database) -> None:
 def exist(connection: sa.Connection) -> bool:
     """Return whether a database has the tables."""
     return _metadata.tables.keys() <= set(sa.inspect(connection).get_table_names())
+
+
+def are_prepared(database: Database) -> bool:
+    """Return whether a pass has begun to write a database."""
+    with database.connect_for_inspection() as connection:
+        return exist(connection)
+
+
+def read_facts(database: Database, prefix: str) -> list[str]:
+    """Return the JSON of the values whose names begin with a prefix."""
+    with database.connect_for_inspection() as connection:
+        return list(connection.scalars(_READ_MANY, {"b_name": prefix})) if exist(connection) else []
 
 
 def read_fact(database: Database, name: str) -> Any:

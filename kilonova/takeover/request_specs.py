@@ -9,6 +9,7 @@ import msgspec
 from kilonova.core import image_properties
 from kilonova.core.numa import cpus
 from kilonova.core.numa.guest_topology import build_guest_topology
+from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, ImageSpec, RequestSpec
 from kilonova.takeover import hardware
 from kilonova.takeover.rows import INTEGERS, Row, check_types
@@ -19,12 +20,15 @@ _TRAIT: Final = "trait:"
 
 
 def _convert(fields: Row, kind: type[Any]) -> Any:
-    return msgspec.convert({name: value for name, value in fields.items() if value is not None}, kind)
+    return msgspec.convert({name: value for name, value in fields.items() if value is not None}, kind, strict=False)
 
 
 def flavor_from_nova(fields: Row) -> FlavorSpec:
     """Convert a Flavor. Raises ValueError."""
-    flavor: FlavorSpec = _convert({"id": 0, "root_gb": 0} | fields, FlavorSpec)
+    specs = {key: str(value) for key, value in (fields.get("extra_specs") or {}).items() if value is not None}
+    usual = {"id": fields.get("id") or 0, "root_gb": fields.get("root_gb") or 0, "extra_specs": specs}
+    names = {name: str(fields.get(name) or fields.get("flavorid") or usual["id"]) for name in ("flavorid", "name")}
+    flavor: FlavorSpec = _convert(fields | usual | names, FlavorSpec)
     sizes = (flavor.id, flavor.vcpus, flavor.memory_mb, flavor.root_gb, flavor.ephemeral_gb, flavor.swap)
     if any(size not in INTEGERS for size in sizes):
         raise ValueError("a number of the flavor is out of range")
@@ -39,21 +43,42 @@ def flavor_to_nova(flavor: FlavorSpec) -> Row:
 
 def from_nova(fields: Row, instance: Row, *, is_bfv: bool) -> RequestSpec:
     """Convert the RequestSpec of a server. Raises msgspec.ValidationError."""
-    hints, group = fields.get("scheduler_hints") or {}, fields.get("instance_group")
+    hints = {
+        name: [str(item) for item in value] if isinstance(value, list) else [str(value)]
+        for name, value in (fields.get("scheduler_hints") or {}).items()
+    }
+    group = fields.get("instance_group")
     requests = (fields.get("pci_requests") or {}).get("requests") or ()
     spec = RequestSpec(
-        project_id=fields.get("project_id") or instance["project_id"],
-        user_id=fields.get("user_id") or instance["user_id"],
+        project_id=instance["project_id"],
+        user_id=instance["user_id"] or "",
         flavor=flavor_from_nova(fields["flavor"]),
         image=_image_from_nova(fields.get("image") or {}),
         num_instances=fields.get("num_instances") or 1,
         is_bfv=is_bfv,
         availability_zone=fields.get("availability_zone"),
-        scheduler_hints=msgspec.convert(hints, dict[str, list[str]]),
+        scheduler_hints=hints,
         group=_group_from_nova(group, hints) if group else None,
         pci_requests=tuple(map(hardware.pci_request_from_nova, requests)),
     )
     return check_types(spec)
+
+
+def rebuild(instance: Row, requests: tuple[PciRequest, ...], group: GroupSpec | None, *, is_bfv: bool) -> RequestSpec:
+    """Return a request spec that keeps a server in its zone and its group. instance: its row in Kilonova's schema."""
+    stored = instance["system_metadata"].items()
+    properties = {key.removeprefix("image_"): value for key, value in stored if key.startswith("image_")}
+    return RequestSpec(
+        project_id=instance["project_id"],
+        user_id=instance["user_id"],
+        flavor=msgspec.convert(instance["flavor"], FlavorSpec),
+        image=ImageSpec(instance["image_ref"] or None, properties=properties),
+        is_bfv=is_bfv,
+        availability_zone=instance["availability_zone"],
+        scheduler_hints={"group": [group.uuid]} if group else {},
+        group=group,
+        pci_requests=requests,
+    )
 
 
 def _group_from_nova(group: Row, hints: Row) -> GroupSpec:

@@ -77,6 +77,29 @@ def fit(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
     return fitted
 
 
+def fit_without_id(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
+    """Return a row as `fit` does, whose id the database generates."""
+    fitted = fit(table, row, id=0, **values)
+    del fitted["id"]
+    return fitted
+
+
+def fit_history(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
+    """Return a row as `fit` does, for a record that nothing acts on. Texts are cut, and a missing one is empty."""
+    for name, kind, length, nullable, default, _ in _describe(table):
+        value = values[name] if name in values else row.get(name)
+        if kind is str and value is not None:
+            values[name] = str(value).replace("\0", "\ufffd")[:length]
+        elif kind is str and not nullable and default is None:
+            values[name] = ""
+    return fit(table, row, **values)
+
+
+def is_current(row: Mapping[str, Any]) -> bool:
+    """Return whether Nova's queries find a row. They do not if its column `deleted` is NULL."""
+    return bool(row.get("deleted", 0) == 0)
+
+
 @contextmanager
 def parsing(column: str) -> Iterator[None]:
     """Turn the errors of reading a malformed document into RowDamaged, which names its column."""

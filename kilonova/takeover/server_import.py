@@ -14,8 +14,8 @@ from kilonova.core.server import EC2_ID_PREFIX, STRICT_HARDWARE
 from kilonova.db import api_schema, cell_schema
 from kilonova.takeover import hardware, interfaces, request_specs, versioned_objects
 from kilonova.takeover.interfaces import NeutronCache
-from kilonova.takeover.problems import RowDamaged
-from kilonova.takeover.rows import Row, fit, parsing
+from kilonova.takeover.problems import CONVERSION_ERRORS, RowDamaged
+from kilonova.takeover.rows import EPOCH, Row, fit, fit_history, fit_without_id, parsing
 from kilonova.takeover.server_reading import NovaServer
 
 KEPT_COLUMNS: Final = {
@@ -49,7 +49,7 @@ def convert(server: NovaServer, cell: str, neutron: NeutronCache) -> ConvertedSe
     with parsing("instance_extra.flavor"):
         flavor = request_specs.flavor_from_nova(versioned_objects.load(extra["flavor"])["cur"])
     with parsing("instance_extra.pci_requests"):
-        requests = [hardware.pci_request_from_nova(row) for row in json.loads(extra["pci_requests"] or "[]")]
+        requests = [hardware.pci_request_from_nova(row) for row in json.loads(extra.get("pci_requests") or "[]") or ()]
     vifs, devices = _convert_vifs(server, requests, neutron), _convert_devices(server, flavor.swap)
     instance = _convert_instance(server, msgspec.to_builtins(flavor), vifs, devices)
     addresses = {row["address"]: row for vif in vifs for row in vif["fixed_ips"]}
@@ -64,7 +64,9 @@ def convert(server: NovaServer, cell: str, neutron: NeutronCache) -> ConvertedSe
         "share_mapping": [fit(cell_schema.share_mapping, row) for row in server.rows["share_mapping"]],
         **_convert_history(server),
     }
-    return ConvertedServer(cell_rows, _convert_api_rows(server, instance, devices, cell), _keep(server, extra))
+    return ConvertedServer(
+        cell_rows, _convert_api_rows(server, instance, devices, requests, cell), _keep(server, extra)
+    )
 
 
 def list_networks(server: NovaServer) -> set[str]:
@@ -78,7 +80,7 @@ def list_networks(server: NovaServer) -> set[str]:
 
 def _load_vifs(server: NovaServer) -> list[Row]:
     text = None if server.is_deleted else server.get_one("instance_info_caches").get("network_info")
-    return list(json.loads(text or "[]"))
+    return list(json.loads(text or "[]") or ())
 
 
 def _convert_vifs(server: NovaServer, requests: list[PciRequest], neutron: NeutronCache) -> list[Row]:
@@ -89,8 +91,10 @@ def _convert_vifs(server: NovaServer, requests: list[PciRequest], neutron: Neutr
 
 def _convert_instance(server: NovaServer, flavor: Row, vifs: list[Row], devices: list[Row]) -> Row:
     row = server.instance
-    if not server.is_deleted and row["vm_state"] not in states.STATUS:
-        raise RowDamaged("instances.vm_state is not a state of Nova")
+    state = (
+        row["vm_state"] if row["vm_state"] in states.STATUS else states.DELETED if server.is_deleted else states.ERROR
+    )
+    sizes = {name: flavor.get(name, 0) for name in ("vcpus", "memory_mb", "root_gb") if row[name] is None}
     system = {entry["key"]: entry["value"] for entry in server.rows["instance_system_metadata"]}
     system = {key: value for key, value in system.items() if value is not None}
     reason, suspended = system.pop("locked_reason", None), row["vm_state"] == states.SUSPENDED
@@ -102,12 +106,16 @@ def _convert_instance(server: NovaServer, flavor: Row, vifs: list[Row], devices:
         display_name=row["display_name"] or "",
         hostname=row["hostname"] or "",
         reservation_id=row["reservation_id"] or "",
-        vm_state=row["vm_state"] or states.DELETED,
+        user_id=row["user_id"] or "",
+        instance_type_id=row["instance_type_id"] or flavor["id"],
+        **sizes,
+        deleted=server.is_deleted,
+        vm_state=state,
         power_state=states.POWER_SUSPENDED if suspended else row["power_state"],
         compute_id=server.node_uuid,
         locked_by=(row["locked_by"] or "admin") if row["locked"] else None,
         locked_reason=reason,
-        metadata={entry["key"]: entry["value"] or "" for entry in server.rows["instance_metadata"]},
+        metadata={entry["key"]: entry["value"] or "" for entry in server.rows["instance_metadata"] if entry["key"]},
         system_metadata=system | {STRICT_HARDWARE: "true"},
         flavor=flavor,
         network_info=vifs,
@@ -120,13 +128,13 @@ def _convert_instance(server: NovaServer, flavor: Row, vifs: list[Row], devices:
 
 def _convert_extra(server: NovaServer, extra: Row, requests: list[PciRequest]) -> Row:
     with parsing("instance_extra.keypairs"):
-        keys = (versioned_objects.load(extra["keypairs"]) or {}).get("objects", ())
+        keys = (versioned_objects.load(extra.get("keypairs")) or {}).get("objects", ())
         keypairs = [{name: key.get(name) or "" for name in ("name", "type", "public_key")} for key in keys]
     with parsing("instance_extra.trusted_certs"):
-        certificates = (versioned_objects.load(extra["trusted_certs"]) or {}).get("ids")
+        certificates = (versioned_objects.load(extra.get("trusted_certs")) or {}).get("ids")
     with parsing("instance_extra.numa_topology"):
-        fields = versioned_objects.load(extra["numa_topology"]) if server.instance["host"] else None
-        topology = fields and dump_guest(hardware.topology_from_nova(fields, on_host=True))
+        fields = versioned_objects.load(extra.get("numa_topology")) if server.instance["host"] else None
+        topology = dump_guest(hardware.topology_from_nova(fields, on_host=True)) if fields and fields["cells"] else None
     of_flavor = [request for request in requests if request.requester is None]
     return fit(
         cell_schema.instance_extra,
@@ -141,7 +149,7 @@ def _convert_extra(server: NovaServer, extra: Row, requests: list[PciRequest]) -
 
 def _convert_devices(server: NovaServer, swap_mb: int) -> list[Row]:
     rows = list(server.rows["block_device_mapping"])
-    if swap_mb and not server.is_deleted and not any(row["guest_format"] == "swap" for row in rows):
+    if swap_mb and not server.is_deleted and not any(row.get("guest_format") == "swap" for row in rows):
         swap = {"id": "swap", "guest_format": "swap", "volume_size": swap_mb, "boot_index": -1, "device_type": "disk"}
         rows.append(swap | {"device_name": server.instance["default_swap_device"], "delete_on_termination": True})
     return [_convert_device(server, row) for row in rows]  # older releases add no mapping when a resize adds swap
@@ -150,83 +158,70 @@ def _convert_devices(server: NovaServer, swap_mb: int) -> list[Row]:
 def _convert_device(server: NovaServer, row: Row) -> Row:
     with parsing("block_device_mapping.connection_info"):
         connection = json.loads(row.get("connection_info") or "null") or {}
-        if connection.get("data") and connection["driver_volume_type"] != "local":
+        if connection.get("data") and connection.get("driver_volume_type") != "local":
             connection["data"] = {
                 key: value for key, value in connection["data"].items() if key not in HOST_CONNECTION_KEYS
             }
-    fitted = fit(
+    return fit_without_id(
         cell_schema.block_device_mapping,
         row,
-        id=0,
         uuid=row.get("uuid") or ids.derived_uuid(server.uuid, str(row["id"])),
         instance_uuid=server.uuid,
-        source_type=row.get("source_type") or "blank",
-        destination_type=row.get("destination_type") or "local",
+        source_type=row.get("source_type") or ("volume" if row.get("volume_id") else "blank"),
+        destination_type=row.get("destination_type") or ("volume" if row.get("volume_id") else "local"),
         connection_info=json.dump_str(connection) if connection else None,
     )
-    del fitted["id"]
-    return fitted
 
 
 def _convert_history(server: NovaServer) -> dict[str, list[Row]]:
-    rows = server.rows
+    tables = cell_schema.metadata.tables
     return {
-        "instance_actions": [
-            fit(
-                cell_schema.instance_actions,
-                row,
-                request_id=row["request_id"] or "",
-                start_time=row["start_time"] or row["created_at"],
-            )
-            for row in rows["instance_actions"]
-        ],
-        "instance_actions_events": [
-            fit(
-                cell_schema.instance_actions_events,
-                row,
-                start_time=row["start_time"] or row["created_at"],
-                details=row["details"] and row["details"][:255],
-            )
-            for row in rows["instance_actions_events"]
-        ],
-        "instance_faults": [
-            fit(cell_schema.instance_faults, row, message=row["message"] or "") for row in rows["instance_faults"]
-        ],
-        "migrations": [_convert_migration(server, row) for row in rows["migrations"]],
-    }
+        name: [
+            fit_history(tables[name], row, start_time=row.get("start_time") or row["created_at"] or EPOCH)
+            for row in server.rows[name]
+        ]
+        for name in ("instance_actions", "instance_actions_events", "instance_faults")
+    } | {"migrations": [_convert_migration(server, row) for row in server.rows["migrations"]]}
 
 
 def _convert_migration(server: NovaServer, row: Row) -> Row:
     kind = "migration" if row["old_instance_type_id"] == row["new_instance_type_id"] else "resize"
     uuid = row["uuid"] or ids.derived_uuid(server.uuid, f"migration {row['id']}")
-    return fit(cell_schema.migrations, row, uuid=uuid, migration_type=row["migration_type"] or kind)
+    return fit_history(cell_schema.migrations, row, uuid=uuid, migration_type=row["migration_type"] or kind)
 
 
-def _convert_api_rows(server: NovaServer, instance: Row, devices: list[Row], cell: str) -> dict[str, list[Row]]:
+def _convert_api_rows(
+    server: NovaServer, instance: Row, devices: list[Row], requests: list[PciRequest], cell: str
+) -> dict[str, list[Row]]:
+    """Return the mapping and the request spec without ids, because a repair may have added them."""
     rows: dict[str, list[Row]] = {"instance_mappings": [], "request_specs": []}
     if mapping := server.get_one("instance_mappings"):
         queued = server.is_deleted or instance["vm_state"] == states.SOFT_DELETED
-        sizes = {name: instance[name] for name in ("user_id", "vcpus", "memory_mb")}
+        own = {name: instance[name] for name in ("project_id", "user_id", "vcpus", "memory_mb")}
         rows["instance_mappings"].append(
-            fit(api_schema.instance_mappings, mapping, cell_uuid=cell, queued_for_delete=queued, **sizes)
+            fit_without_id(api_schema.instance_mappings, mapping, cell_uuid=cell, queued_for_delete=queued, **own)
         )
     if stored := server.get_one("request_specs"):
         is_bfv = any(row["boot_index"] == 0 and row["destination_type"] == "volume" for row in devices)
-        with parsing("request_specs.spec"):
+        try:
             spec = request_specs.from_nova(versioned_objects.load(stored["spec"]), instance, is_bfv=is_bfv)
-        rows["request_specs"].append(fit(api_schema.request_specs, stored, spec=msgspec.json.encode(spec).decode()))
+        except CONVERSION_ERRORS:
+            of_flavor = tuple(request for request in requests if request.requester is None)
+            spec = request_specs.rebuild(instance, of_flavor, stored.get("group"), is_bfv=is_bfv)
+        text = msgspec.json.encode(spec).decode()
+        rows["request_specs"].append(fit_without_id(api_schema.request_specs, stored, spec=text))
     return rows
 
 
 def _keep(server: NovaServer, extra: Row) -> dict[str, Any]:
     sources = {"instances": server.instance, "instance_extra": extra}
     kept: dict[str, Any] = {
-        table: {name: sources[table][name] for name in names} for table, names in KEPT_COLUMNS.items()
+        table: {name: sources[table].get(name) for name in names} for table, names in KEPT_COLUMNS.items()
     }
     kept["connections"] = {
         row["attachment_id"]: {key: data[key] for key in HOST_CONNECTION_KEYS if key in data}
         for row in server.rows["block_device_mapping"]
-        if row["attachment_id"] and (data := (json.loads(row["connection_info"] or "null") or {}).get("data"))
+        if row.get("attachment_id") and (data := (json.loads(row["connection_info"] or "null") or {}).get("data"))
     }
     return kept | {"placed": describe_placement(server.instance)}
 

@@ -1,21 +1,20 @@
-"""Converts the tables of Nova that do not belong to one server: flavors, aggregates, quotas, hosts and so on."""
+"""Converts the tables of Nova that do not belong to one server: flavors, aggregates, quotas, key pairs, groups."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import sqlalchemy as sa
 
 from kilonova.core import ids, json
-from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries.hosts import COMPUTE
-from kilonova.takeover import releases
-from kilonova.takeover.problems import Obstacle, Report, RowDamaged
-from kilonova.takeover.rows import Row, fit, parsing
+from kilonova.db import api_schema
+from kilonova.takeover import repairs
+from kilonova.takeover.problems import Report, RowDamaged
+from kilonova.takeover.rows import Row, fit, is_current, parsing
 from kilonova.takeover.server_reading import SOFT_DELETED
 from kilonova.takeover.snapshot import Snapshot
+from kilonova.takeover.source import NovaSource
 
 API_TABLES: Final = (
     "flavors", "flavor_extra_specs", "flavor_projects", "aggregates", "aggregate_hosts", "aggregate_metadata",
@@ -23,43 +22,100 @@ API_TABLES: Final = (
     "quota_classes", "host_mappings",
 )  # fmt: skip
 """Tables of the API database that both schemas have, each after those that it refers to."""
-USAGE_AUDIT: Final = "instance_usage_audit"
-_UNIQUE: Final = {"instance_group_member": ("group_id", "instance_uuid"), "quota_classes": ("class_name", "resource")}
-"""Columns that only Kilonova declares unique. Of several such rows Nova uses the last."""
-_NAMESPACE: Final = "0d0c5a52-3f56-4b57-8d0e-6a3c2b1f7e41"
-_DRIVERS: Final = ("QEMU", "fake")
+NAMESPACE: Final = "0d0c5a52-3f56-4b57-8d0e-6a3c2b1f7e41"
+"""Of the UUIDs that are derived for rows without one."""
+_QUOTA_KEYS: Final = {
+    "quotas": ("project_id", "resource"),
+    "project_user_quotas": ("project_id", "user_id", "resource"),
+    "quota_classes": ("class_name", "resource"),
+}
+_KEYS: Final = _QUOTA_KEYS | {
+    "aggregate_hosts": ("aggregate_id", "host"),
+    "aggregate_metadata": ("aggregate_id", "key"),
+    "instance_group_member": ("group_id", "instance_uuid"),
+    "instance_group_policy": ("group_id",),
+}
+"""Columns that Kilonova declares unique and not null. Nova allows more."""
+_COUNTED: Final = {
+    "flavors": "flavors",
+    "aggregates": "aggregates",
+    "instance_groups": "server groups",
+    "key_pairs": "key pairs",
+}
+_HARMLESS_POLICY: Final = "soft-anti-affinity"
 
 Tables = dict[str, list[Row]]
 
 
-def convert_api(api: Snapshot, cells: Mapping[int, str], report: Report) -> Tables:
+def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report) -> Tables:
     """Convert `API_TABLES`. cells: the UUID in Kilonova of each cell, by Nova's id."""
     changes: dict[str, Callable[[Row], Row]] = {
-        "flavors": lambda row: {"root_gb": row["root_gb"] or 0},
-        "aggregates": lambda row: {"uuid": row["uuid"] or ids.derived_uuid(_NAMESPACE, row["name"])},
-        "instance_groups": lambda row: {"name": row["name"] or "", "hosts_recorded": True},
+        "flavors": lambda row: {"root_gb": row["root_gb"] or 0, "is_public": bool(row["is_public"])},
+        "aggregates": _convert_aggregate,
+        "aggregate_metadata": lambda row: {"value": row["value"] or ""},
+        "instance_groups": lambda row: _fill_texts(row, "name", "user_id", "project_id") | {"hosts_recorded": True},
         "instance_group_policy": _convert_rules,
+        "key_pairs": lambda row: _fill_texts(row, "fingerprint", "public_key"),
         "host_mappings": lambda row: {"cell_uuid": cells[row["cell_id"]]},
-    } | dict.fromkeys(("quotas", "project_user_quotas", "quota_classes"), _convert_limit)
+    } | dict.fromkeys(_QUOTA_KEYS, _convert_limit)
     tables: Tables = {}
     for name in API_TABLES:
-        table, rows = api_schema.metadata.tables[name], api.read(name)
-        if columns := _UNIQUE.get(name):
-            unique = list({tuple(row[column] for column in columns): row for row in rows}.values())
-            report.left_out[name, "a later row has the same key"] += len(rows) - len(unique)
-            rows = unique
-        tables[name] = _convert_rows(table, _with_parents(table, rows, tables, report), changes.get(name), report)
-    with_policy = {row["group_id"] for row in tables["instance_group_policy"]}
-    for group in (row for row in tables["instance_groups"] if row["id"] not in with_policy):
-        report.add_damage(f"server group {group['uuid']}", "It has no row in instance_group_policy.")
-    names = {
-        "flavors": "flavors",
-        "aggregates": "aggregates",
-        "instance_groups": "server groups",
-        "key_pairs": "key pairs",
-    }
-    report.copied.update({label: len(tables[name]) for name, label in names.items()})
+        table, rows = api_schema.metadata.tables[name], _select_unique(name, source.api.read(name), report)
+        if name in _QUOTA_KEYS:
+            rows += _list_legacy_quotas(source, name, rows, report)
+        elif name == "instance_group_policy":
+            rows += _list_missing_policies(tables["instance_groups"], rows, report)
+        tables[name] = convert_rows(table, _with_parents(table, rows, tables, report), changes.get(name), report)
+    report.copied.update({label: len(tables[name]) for name, label in _COUNTED.items()})
     return tables
+
+
+def _select_unique(name: str, rows: list[Row], report: Report) -> list[Row]:
+    """Return one row for each key: of policies the first, and otherwise the last, as Nova uses them."""
+    if name not in _KEYS:
+        return rows
+    ordered = [row for row in reversed(rows) if row["policy"]] if name == "instance_group_policy" else rows
+    unique = [row for key, row in {_get_key(name, row): row for row in ordered}.items() if None not in key]
+    report.left_out[name, "their key is NULL, or that of another row"] += len(rows) - len(unique)
+    return unique
+
+
+def _get_key(name: str, row: Row) -> tuple[object, ...]:
+    return tuple(row[column] for column in _KEYS[name])
+
+
+def _list_legacy_quotas(source: NovaSource, name: str, rows: list[Row], report: Report) -> list[Row]:
+    """Return the quotas from before Ocata that still apply: Nova reads them in the database of `[database]`."""
+    taken, found = {_get_key(name, row) for row in rows}, []
+    for cell in source.cells:
+        current = _select_unique(name, read_current(cell.database, name, report), report)
+        found += [row for row in current if cell.is_configured and _get_key(name, row) not in taken]
+        report.left_out[name, "Nova reads another row, or another database"] += len(current)
+    report.left_out[name, "Nova reads another row, or another database"] -= len(found)
+    report.repairs += [repairs.QUOTA.of(f"{name} {' '.join(map(str, _get_key(name, row)))}") for row in found]
+    return _number(found, rows)
+
+
+def _list_missing_policies(groups: list[Row], rows: list[Row], report: Report) -> list[Row]:
+    with_policy = {row["group_id"] for row in rows}
+    missing = [group for group in groups if group["id"] not in with_policy]
+    report.repairs += [
+        repairs.POLICY.of(f"server group {row['uuid']}", seen_in=f"group {row['uuid']}") for row in missing
+    ]
+    return _number([{"group_id": group["id"], "policy": _HARMLESS_POLICY, "rules": None} for group in missing], rows)
+
+
+def _number(added: list[Row], rows: list[Row]) -> list[Row]:
+    return [row | {"id": key} for key, row in enumerate(added, max((row["id"] for row in rows), default=0) + 1)]
+
+
+def _fill_texts(row: Row, *names: str) -> Row:
+    return {name: row[name] or "" for name in names}
+
+
+def _convert_aggregate(row: Row) -> Row:
+    uuid = row["uuid"] or ids.derived_uuid(NAMESPACE, row["name"] or str(row["id"]))
+    return {"uuid": uuid, "name": row["name"] or uuid}
 
 
 def _convert_limit(row: Row) -> Row:
@@ -71,18 +127,19 @@ def _convert_rules(row: Row) -> Row:
 
 
 def _with_parents(table: sa.Table, rows: list[Row], converted: Tables, report: Report) -> list[Row]:
-    """Return the rows whose parent, such as their flavor, was converted. The others are reported."""
+    """Return the rows whose parent, such as their flavor, was converted. The others are counted."""
     for key in (key for key in table.foreign_keys if key.column.table.name in converted):
         parents, column = {row["id"] for row in converted[key.column.table.name]}, key.parent.name
-        for row in (row for row in rows if row[column] not in parents):
-            report.add_damage(f"{table.name} {row['id']}", f"Its row in {key.column.table.name} is missing or damaged.")
+        reason = f"their row in {key.column.table.name} is missing or damaged"
+        report.left_out[table.name, reason] += sum(row[column] not in parents for row in rows)
         rows = [row for row in rows if row[column] in parents]
     return rows
 
 
-def _convert_rows(
+def convert_rows(
     table: sa.Table, rows: Iterable[Row], change: Callable[[Row], Row] | None, report: Report
 ) -> list[Row]:
+    """Fit rows to one of Kilonova's tables, and report damaged ones. change: returns the values that differ."""
     converted = []
     for row in rows:
         try:
@@ -93,62 +150,9 @@ def _convert_rows(
     return converted
 
 
-def convert_cell(cell: Snapshot, report: Report) -> Tables:
-    """Convert a cell's compute services, nodes and usage audits. Raises TakeoverRefused for a newer release."""
-    services, nodes, audits = (read_current(cell, name, report) for name in ("services", "compute_nodes", "task_log"))
-    computes = [row for row in services if row["binary"] == COMPUTE]
-    report.left_out["services", "Kilonova's own services register themselves"] += len(services) - len(computes)
-    for service in services:
-        releases.require_service_version(cell.revision, service["host"], service["version"] or 0)
-    nodes = _select_nodes(nodes, {row["host"] for row in computes}, report)
-    report.copied["hosts"] += len(nodes)
-    for row in (row for row in audits if row["task_name"] != USAGE_AUDIT):
-        report.add_damage(f"task_log {row['id']}", "It is not about the usage audit.", dispensable=True)
-    audits = [row for row in audits if row["task_name"] == USAGE_AUDIT]
-    return {
-        "services": _convert_rows(cell_schema.services, computes, _convert_service, report),
-        "compute_nodes": _convert_rows(cell_schema.compute_nodes, nodes, _convert_node, report),
-        "usage_audits": _convert_rows(
-            cell_schema.usage_audits, audits, lambda row: {"instances": row["task_items"]}, report
-        ),
-    }
-
-
 def read_current(cell: Snapshot, table: str, report: Report) -> list[Row]:
     """Return the rows of a table that are not soft-deleted, and count the others."""
     rows = cell.read(table)
-    current = [row for row in rows if not row["deleted"]]
+    current = list(filter(is_current, rows))
     report.left_out[table, SOFT_DELETED] += len(rows) - len(current)
     return current
-
-
-def _select_nodes(nodes: list[Row], hosts: set[str], report: Report) -> list[Row]:
-    counts, selected = Counter(row["host"] for row in nodes), []
-    for row in nodes:
-        subject = f"compute node {row['uuid']} ({row['hypervisor_hostname']})"
-        if row["hypervisor_type"] not in _DRIVERS:
-            problem = f"Its hypervisor is {row['hypervisor_type']}, and Kilonova has only a driver for QEMU."
-            report.obstacles.append(Obstacle(subject, problem, "Delete its servers and its compute service."))
-        elif counts[row["host"]] > 1:
-            problem = f"Its host {row['host']} has several nodes, as after a change of its name."
-            report.obstacles.append(Obstacle(subject, problem, "Delete the rows of the former nodes."))
-        elif row["host"] not in hosts:
-            report.add_damage(subject, "It has no compute service.", dispensable=True)
-        else:
-            selected.append(row)
-    return selected
-
-
-def _convert_service(row: Row) -> Row:
-    return {"uuid": row["uuid"] or ids.derived_uuid(_NAMESPACE, row["host"]), "topic": row["topic"] or "compute"}
-
-
-def _convert_node(row: Row) -> Row:
-    # The agent reports the hardware again when it adopts the host.
-    ratios = {name: row[name] or 1.0 for name in row if name.endswith("_allocation_ratio")}
-    reported = {"stats": "{}", "metrics": "[]", "numa_topology": None, "pci_stats": None}
-    return (
-        ratios
-        | reported
-        | {"cpu_info": row["cpu_info"] or "{}", "supported_instances": row["supported_instances"] or "[]"}
-    )

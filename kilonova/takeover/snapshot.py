@@ -54,11 +54,12 @@ class Snapshot:
         keys = table.primary_key.columns.keys()  # with ORDER BY, MariaDB may prefer the primary key to the index
         return sorted(rows, key=lambda row: [row[key] for key in keys])
 
-    def iter_pages(self, name: str) -> Iterator[list[Row]]:
-        """Yield a table's rows in pages, in the order of their ids."""
+    def iter_pages(self, name: str, columns: Collection[str] = (), after: int = -1) -> Iterator[list[Row]]:
+        """Yield a table's rows in pages, in the order of their ids. columns: only these. after: only higher ids."""
         table = self.tables[name]
-        ordered = table.select().order_by(table.c.id).limit(PAGE_SIZE)
-        page = self.query(ordered)
+        selected = sa.select(*(table.c[column] for column in columns)) if columns else table.select()
+        ordered = selected.order_by(table.c.id).limit(PAGE_SIZE)
+        page = self.query(ordered.where(table.c.id > after))
         while page:
             yield page
             page = self.query(ordered.where(table.c.id > page[-1]["id"]))

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import field
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 from kilonova.cells.cell_databases import CELL0
+from kilonova.cells.cell_urls import find_configured_cell
+from kilonova.conf.errors import ConfigError
 from kilonova.conf.url_templates import expand_database_url
 from kilonova.core.data_classes import dataclass
+from kilonova.core.errors import KilonovaError
 from kilonova.takeover import snapshot
 from kilonova.takeover.problems import TakeoverRefused
 from kilonova.takeover.rows import Row
@@ -63,11 +67,12 @@ class NovaUrls:
 
 @dataclass(frozen=True)
 class NovaCell:
-    """A cell of Nova. mapping: its row in `cell_mappings`."""
+    """A cell of Nova. mapping: its row in `cell_mappings`. is_configured: `[database] connection` names it."""
 
     mapping: Row = field(repr=False)
     url: str = field(repr=False)
     database: Snapshot
+    is_configured: bool = False
 
     @property
     def uuid(self) -> str:
@@ -97,13 +102,25 @@ def open_source(urls: NovaUrls) -> Iterator[NovaSource]:
     with ExitStack() as stack:
         api = stack.enter_context(snapshot.open_nova(urls.api, is_api=True))
         mappings = api.read("cell_mappings")
+        located = urls.locate(mappings)
+        own = _find_configured(mappings, located, urls.configured)
         cells = tuple(
-            NovaCell(row, url, stack.enter_context(snapshot.open_nova(url, is_api=False)))
-            for row, url in zip(mappings, urls.locate(mappings), strict=True)
+            NovaCell(row, url, stack.enter_context(snapshot.open_nova(url, is_api=False)), row is own)
+            for row, url in zip(mappings, located, strict=True)
         )
         for cell in cells:
             _require_own_database(api, cell)
         yield NovaSource(api, cells)
+
+
+def _find_configured(mappings: list[Row], located: list[str], configured: str | None) -> Row | None:
+    """Return the cell of `[database] connection`. That is the URL at which it is read, or its stored one."""
+    for addresses in (located, [row["database_connection"] for row in mappings]):
+        rows = [SimpleNamespace(database_connection=url, row=row) for url, row in zip(addresses, mappings, strict=True)]
+        with suppress(KilonovaError, ConfigError):
+            if found := find_configured_cell(rows, configured):
+                return cast(Row, found.row)
+    return None
 
 
 def _require_own_database(api: Snapshot, cell: NovaCell) -> None:

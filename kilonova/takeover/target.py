@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 import sqlalchemy as sa
 
@@ -25,39 +24,57 @@ from kilonova.takeover.source import NovaSource, get_cell_name
 
 
 def prepare(source: NovaSource, cells: Cells, ours: ConfiguredUrls, theirs: ConfiguredUrls) -> Target:
-    """Mark Kilonova's databases as a copy of Nova's. Raises TakeoverRefused, and the errors of `require_cell`.
+    """Mark Kilonova's databases as a copy of Nova's. Raises what `check` does."""
+    is_new, found = takeover.get_phase(cells.api) is None, check(source, cells, ours, theirs)
+    records.prepare(cells.api)
+    with cells.api.write() as connection:
+        if is_new:
+            takeover.set_phase(connection, takeover.COPYING)
+        records.write_fact(
+            connection, records.SOURCES, {"cells": found.cell_uuids, "locations": list_locations(source)}
+        )
+    return found
+
+
+def check(source: NovaSource, cells: Cells, ours: ConfiguredUrls, theirs: ConfiguredUrls) -> Target:
+    """Check that Kilonova's databases may receive a pass. Raises TakeoverRefused, and the errors of `require_cell`.
 
     ours, theirs: the URLs in the configuration files of Kilonova and Nova.
     """
-    phase, registered = takeover.get_phase(cells.api), cell_mappings.list_all(cells.api)
-    if phase not in (None, takeover.COPYING):
-        raise TakeoverRefused(
-            reason="The switch has been made, and another pass would undo all that has happened since. To start"
-            " again, use new databases."
-        )
+    is_new, registered = check_api(cells.api), cell_mappings.list_all(cells.api)
     pairs = pair_cells([cell.mapping for cell in source.cells], [row._mapping for row in registered], "Kilonova")
-    _check_brokers(source, registered, ours, theirs)
+    check_brokers(source, [row.transport_url for row in registered if row.uuid != CELL0], ours, theirs)
     for cell in cells.list_all():
         with translate_errors(cell.database):
             require_cell(cell.database)
-    if phase is None:
-        _require_empty(cells.api, api_schema.metadata, (*API_TABLES, "instance_mappings"))
-        for cell in cells.list_all():
-            _require_empty(cell.database, cell_schema.metadata, ("instances", "services"))
+            if is_new:
+                _require_empty(cell.database, cell_schema.metadata, ("instances", "services"))
     known = records.read_fact(cells.api, records.SOURCES)
     if known and known["cells"] != pairs:
         raise TakeoverRefused(
             reason="Kilonova's databases are a copy of another Nova, or its cells have changed. Use new databases."
         )
-    records.prepare(cells.api)
-    locations = [
-        locate(url)
-        for url in (source.api.connection.engine.url, *(cell.database.connection.engine.url for cell in source.cells))
-    ]
-    with cells.api.write() as connection:
-        takeover.set_phase(connection, takeover.COPYING)
-        records.write_fact(connection, records.SOURCES, {"cells": pairs, "locations": locations})
     return Target(cells, pairs)
+
+
+def check_api(api: Database) -> bool:
+    """Return whether no pass has begun. Raises TakeoverRefused if the API database may not receive one."""
+    phase = takeover.get_phase(api)
+    if phase not in (None, takeover.COPYING):
+        raise TakeoverRefused(
+            reason="The switch has been made, and another pass would undo all that has happened since. To start"
+            " again, use new databases."
+        )
+    if phase is None:
+        _require_empty(api, api_schema.metadata, (*API_TABLES, "instance_mappings"))
+    return phase is None
+
+
+def list_locations(source: NovaSource) -> list[str]:
+    """Return where Nova's databases are, the API database first."""
+    return [
+        locate(database.connection.engine.url) for database in (source.api, *(cell.database for cell in source.cells))
+    ]
 
 
 def locate(url: sa.URL | str) -> str:
@@ -85,7 +102,8 @@ def pair_cells(sources: Sequence[Row], targets: Sequence[Row], product: str) -> 
     return {row["uuid"]: by_name[name] for row, name in zip(sources, names, strict=True)}
 
 
-def _check_brokers(source: NovaSource, registered: Sequence[Any], ours: ConfiguredUrls, theirs: ConfiguredUrls) -> None:
+def check_brokers(source: NovaSource, of_cells: Sequence[str], ours: ConfiguredUrls, theirs: ConfiguredUrls) -> None:
+    """Raise TakeoverRefused if Kilonova's transport URL, or one of its cells', is one of Nova's."""
     used = [
         theirs.transport,
         *(
@@ -94,7 +112,7 @@ def _check_brokers(source: NovaSource, registered: Sequence[Any], ours: Configur
             if cell.uuid != CELL0
         ),
     ]
-    wanted = [ours.transport, *(ours.show_transport_url(row.transport_url) for row in registered if row.uuid != CELL0)]
+    wanted = [ours.transport, *map(ours.show_transport_url, of_cells)]
     if {parse_location(url) for url in used if url} & {parse_location(url) for url in wanted if url}:
         raise TakeoverRefused(
             reason="Kilonova's transport_url names a virtual host of the broker that Nova uses. Their messages"

@@ -1,12 +1,13 @@
 """Runs the commands of a takeover on databases alone: the recorded Nova's, and Kilonova's. No service runs.
 
-As a program, it is the `kilonova` command without Neutron.
+As a program, it is the `kilonova` command without Neutron, Cinder and Placement.
 """
 
 import io
 import json
 import sys
 from contextlib import redirect_stderr, redirect_stdout
+from functools import cached_property
 from unittest import mock
 
 import sqlalchemy as sa
@@ -14,8 +15,9 @@ import sqlalchemy as sa
 from kilonova.cmd.main import main
 from kilonova.cmd.takeover import deployments
 from kilonova.takeover import records
-from kilonova.takeover.interfaces import NeutronCache
+from kilonova.takeover.neighbours import Neighbours
 from kilonova.takeover.server_reading import SERVER_COLUMNS
+from tests.takeover.recorded_neighbours import RecordedNeighbours
 
 CELLS = {"cell0": "nova_cell0", "cell1": "nova", "cell2": "nova_cell2"}
 OWN_DATABASES = ("api", *CELLS, "placement_copy")
@@ -37,15 +39,22 @@ connection = {placement}
 """
 
 
-def _run_without_neutron(words):
-    with mock.patch.object(deployments, "connect_neutron", return_value=NeutronCache(None)):
+def _run_offline(words, neighbours=None):
+    connected = neighbours.connect() if neighbours else Neighbours()
+    with (
+        mock.patch.object(deployments, "connect_neighbours", return_value=connected),
+        mock.patch.object(deployments, "connect_neutron", return_value=connected.neutron),
+    ):
         return main([str(word) for word in words])
 
 
-def run(*words, code=0):
-    """Run a command in this process. Return its standard output, or else its errors."""
+def run(*words, code=0, neighbours=None):
+    """Run a command in this process. Return its standard output, or else its errors.
+
+    neighbours: a RecordedNeighbours; by default the command has none.
+    """
     with redirect_stdout(io.StringIO()) as output, redirect_stderr(io.StringIO()) as errors:
-        ended = _run_without_neutron(words)
+        ended = _run_offline(words, neighbours)
     assert ended == code, output.getvalue() + errors.getvalue()
     return output.getvalue() or errors.getvalue()
 
@@ -69,7 +78,7 @@ def find_differences(before, after):
     for (database, name), rows in before.items():
         columns = rows[0] if rows and name not in ("takeover", "cell_mappings") else ()
         found |= {f"{name}.{column}" for column in columns if read(rows, column) != read(after[database, name], column)}
-    return found - {"block_device_mapping.id"}  # generated
+    return found - {"block_device_mapping.id", "instance_mappings.id", "request_specs.id"}  # generated
 
 
 class Nova:
@@ -80,6 +89,10 @@ class Nova:
         urls = {"api": url_of("nova_api"), "cell": url_of("nova"), "placement": url_of("placement")}
         file.write_text(_COMMON.format(vhost="nova", **urls))
         self.cell_options = [f"--cell-database={cell}={url_of(name)}" for cell, name in CELLS.items()]
+
+    @cached_property
+    def neighbours(self):
+        return RecordedNeighbours()
 
     def sql(self, database, statement, **values):
         return execute(self.url_of(database), statement, **values)
@@ -106,9 +119,9 @@ class Nova:
         for table in ("instance_mappings", "request_specs"):
             self.sql("nova_api", f"DELETE FROM {table} WHERE instance_uuid = :id", id=server)
 
-    def check(self, code=0):
-        words = ("--config-file", self.file, *self.cell_options, "--dry-run", "-f", "json")
-        return json.loads(run("import", "nova", *words, code=code))
+    def check(self, *options, code=0):
+        words = ("--config-file", self.file, *self.cell_options, "--dry-run", "-f", "json", *options)
+        return json.loads(run("import", "nova", *words, code=code, neighbours=self.neighbours))
 
 
 class Kilonova:
@@ -136,7 +149,9 @@ class Kilonova:
         return ["import", "nova", "--config-file", nova.file, *nova.cell_options, "--into", self.file, *options]
 
     def copy(self, nova, *options, code=0):
-        return json.loads(run(*self.list_import_words(nova, "-f", "json", *options), code=code))
+        return json.loads(
+            run(*self.list_import_words(nova, "-f", "json", *options), code=code, neighbours=nova.neighbours)
+        )
 
     def pass_comparison(self, placement_url="http://127.0.0.1:9/"):
         """Store what a comparison without differences stores."""
@@ -146,7 +161,7 @@ class Kilonova:
 
     def export(self, nova, *options, code=0):
         words = ("--config-file", self.file, "--into", nova.file, *nova.cell_options, "-f", "json", *options)
-        return json.loads(run("export", "nova", *words, code=code))
+        return json.loads(run("export", "nova", *words, code=code, neighbours=nova.neighbours))
 
     def dump(self):
         """Return the rows of the API database and the cells by (database, table), without the import's own tables."""
@@ -162,4 +177,4 @@ class Kilonova:
 
 
 if __name__ == "__main__":
-    sys.exit(_run_without_neutron(sys.argv[1:]))
+    sys.exit(_run_offline(sys.argv[1:]))

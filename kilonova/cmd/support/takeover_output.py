@@ -17,19 +17,23 @@ _EXAMPLES: Final = 3
 _MAX_WARNINGS: Final = 20
 
 
-def print_report(report: Report, form: str, conclusion: str, repairs_title: str = "Repaired") -> None:
+def print_report(
+    report: Report, form: str, conclusion: str, repairs_title: str = "Repaired", step: tuple[str, str] | None = None
+) -> None:
     """Print what is copied, left out and repaired, the warnings, the obstacles, and a last sentence.
 
     form: `table` groups similar lines and shows the first of each group; `json` has all.
+    step: what to do next, and its command.
     """
     left_out = [(table, reason, count) for (table, reason), count in sorted(report.left_out.items()) if count]
     document = {
         "copied": report.copied,
         "written": report.written,
         "left_out": [{"table": table, "rows": count, "reason": reason} for table, reason, count in left_out],
-        "repairs": [asdict(repair) for repair in report.repairs],
+        "repairs": [{"subject": row.subject, "what": row.what, "detail": row.detail} for row in report.repairs],
         "warnings": report.warnings,
         "obstacles": [asdict(obstacle) for obstacle in report.obstacles],
+        "unchecked_hosts": report.unchecked_hosts,
         "conclusion": conclusion,
     }
 
@@ -44,9 +48,16 @@ def print_report(report: Report, form: str, conclusion: str, repairs_title: str 
         _print_section(
             "Damaged, and needed by no server", _format_obstacles([row for row in report.obstacles if row.dispensable])
         )
-        print(conclusion)
+        print(to_printable(conclusion))
+        if step:
+            print_step(*step)
 
     table_output.show_document(document, form, print_text)
+
+
+def print_step(text: str, command: str) -> None:
+    """Print the next step of a takeover, with its command on a line of its own."""
+    print(f"Next: {to_printable(text)}", *([f"  {to_printable(command)}"] if command else []), sep="\n")
 
 
 def _shorten(lines: Sequence[str], limit: int) -> list[str]:

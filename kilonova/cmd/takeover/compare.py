@@ -32,6 +32,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Compare, and print the differences. Returns 1 if one is unexplained."""
+    from kilonova.cmd.takeover.copier import Copier
     from kilonova.takeover.comparison import Comparison
     from kilonova.wiring.service_users import ServiceUsers
 
@@ -40,7 +41,7 @@ def run(arguments: argparse.Namespace) -> int:
     with deployments.open_kilonova(ours) as cells:
         comparison = Comparison(*readers, arguments.accept, arguments.workers, ProgressPrinter())
         placement_url = ServiceUsers(ours).create_client("placement").url("/")
-        result = comparison.run(cells.api, lambda: import_nova.Copier(arguments, nova, ours).copy(cells), placement_url)
+        result = comparison.run(cells.api, lambda: Copier(arguments, nova, ours).copy(cells), placement_url)
     _print_result(result, arguments.format)
     return 1 if result.unexplained else 0
 

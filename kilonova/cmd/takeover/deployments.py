@@ -15,6 +15,7 @@ from kilonova.cmd.support.service_process import BadConfiguration
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
     from kilonova.takeover.interfaces import NeutronCache
+    from kilonova.takeover.neighbours import Neighbours
 
 
 def add_files(parser: argparse.ArgumentParser, name: str, what: str, *, required: bool = True) -> None:
@@ -37,6 +38,13 @@ def load(files: Sequence[Path], application: str = "compute") -> Any:
     return read(files, application=application, warn=False)
 
 
+def get_api_url(conf: Any) -> str:
+    """Return the URL of Kilonova's API database. Raises BadConfiguration."""
+    if not conf.api_database.connection:
+        raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
+    return str(conf.api_database.connection)
+
+
 @contextmanager
 def open_kilonova(conf: Any) -> Iterator[Cells]:
     """Open Kilonova's API database and cells. Raises BadConfiguration, and the errors of databases and schemas."""
@@ -45,8 +53,7 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
     from kilonova.sql import connectivity
     from kilonova.sql.migrate import DatabaseOfOpenStack
 
-    if not conf.api_database.connection:
-        raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
+    get_api_url(conf)
     api = database_urls.open_database(conf, "api_database")
     try:
         with connectivity.translate_errors(api):
@@ -68,6 +75,18 @@ def connect_neutron(conf: Any) -> NeutronCache:
     from kilonova.wiring.service_users import ServiceUsers
 
     return NeutronCache(HttpNetwork(ServiceUsers(conf).create_client("neutron")))
+
+
+def connect_neighbours(conf: Any) -> Neighbours:
+    """Return Neutron, Cinder and Placement as Kilonova's service users see them. Raises CredentialsUnusable."""
+    from kilonova.clients.placement import HttpPlacement
+    from kilonova.clients.volumes import HttpVolumes
+    from kilonova.takeover.neighbours import CinderCache, Neighbours
+    from kilonova.wiring.service_users import ServiceUsers
+
+    users = ServiceUsers(conf)
+    cinder, placement = HttpVolumes(users.create_client("cinder")), HttpPlacement(users.create_client("placement"))
+    return Neighbours(connect_neutron(conf), CinderCache(cinder), placement)
 
 
 def add_placement_option(parser: argparse.ArgumentParser, what: str) -> None:

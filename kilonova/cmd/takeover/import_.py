@@ -1,15 +1,23 @@
 """`kilonova import`: the steps of taking a cloud over from Nova.
 
-The exit code is 1 if something stands in the way of the switch, or after an error.
+The exit code is 1 if something stands in the way of the switch, or after an error. It is 3 if only damaged rows that
+no server needs do, before the last pass.
 """
 
 from __future__ import annotations
 
 import argparse
-from typing import Final
+from collections.abc import Iterator
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Final
 
+from kilonova.cmd.support import takeover_output
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.cmd.takeover import compare, deployments, hosts, import_nova
+from kilonova.core.escaping import to_printable
+
+if TYPE_CHECKING:
+    from kilonova.cells.cell_databases import Cells
 
 _PHASES: Final = {
     None: "Nothing has been imported.",
@@ -26,7 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     import_nova.configure(actions.add("nova", import_nova.run, "check or copy Nova's databases; with --final, switch"))
     hosts.configure_check(actions.add("host", hosts.check, "check whether an agent can adopt this host's guests"))
     compare.configure(actions.add("compare", compare.run, "compare the responses of Nova's APIs with the copy's"))
-    status = actions.add("status", _show_status, "show the phase of the takeover, and which hosts are adopted")
+    status = actions.add("status", _show_status, "show the phase, the adopted hosts, the way back and the next step")
     finish = actions.add("finish", _finish, "end the takeover: reconcilers repair, and nova-compute stays locked out")
     for child in (status, finish):
         deployments.add_files(child, "--config-file", "Kilonova")
@@ -39,22 +47,29 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _show_status(arguments: argparse.Namespace) -> int:
-    from kilonova.core.escaping import to_printable
+    from kilonova.takeover import cell_creation, next_step
+
+    conf, files = deployments.load(arguments.config_file), [str(path) for path in arguments.config_file]
+    has_tables = cell_creation.has_tables(deployments.get_api_url(conf))
+    with deployments.open_kilonova(conf) if has_tables else nullcontext() as cells:
+        for line in _describe(cells) if cells else [_PHASES[None]]:
+            print(to_printable(line))
+        takeover_output.print_step(*next_step.describe(cells, files))
+    return 0
+
+
+def _describe(cells: Cells) -> Iterator[str]:
     from kilonova.db.queries import takeover
     from kilonova.takeover import last_pass, records
 
-    with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
-        phase = takeover.get_phase(cells.api)
-        print(_PHASES[phase])
-        if phase == takeover.COPYING:
-            comparison = records.read_fact(cells.api, records.COMPARISON)
-            print(
-                f"Unexplained differences: {comparison['unexplained']}" if comparison else "It has not been compared."
-            )
-        elif phase in (takeover.SWITCHED, takeover.FINISHED):
-            for host, adopted in sorted(last_pass.list_hosts(cells).items()):
-                print(f"{to_printable(host)}: {'adopted' if adopted else 'not adopted'}")
-    return 0
+    yield _PHASES[phase := takeover.get_phase(cells.api)]
+    if phase == takeover.COPYING:
+        comparison = records.read_fact(cells.api, records.COMPARISON)
+        yield f"Unexplained differences: {comparison['unexplained']}" if comparison else "It has not been compared."
+    elif phase in (takeover.SWITCHED, takeover.FINISHED):
+        awaited = last_pass.list_awaited_hosts(cells)
+        for host, adopted in sorted(last_pass.list_hosts(cells).items()):
+            yield f"{host}: {'adopted' if adopted else 'not adopted' if host in awaited else 'not adopted, set aside'}"
 
 
 def _finish(arguments: argparse.Namespace) -> int:

@@ -11,7 +11,7 @@ from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE
 from kilonova.core import json
 from kilonova.core.image_properties import KNOWN_PROPERTIES
 from kilonova.core.server import OWNER_PROJECT_NAME, STRICT_HARDWARE
-from kilonova.takeover.rows import Row
+from kilonova.takeover.rows import Row, is_current
 from kilonova.takeover.server_import import ConvertedServer
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaSource
@@ -37,9 +37,9 @@ class _Narrowed(Snapshot):
     def read(self, name: str, column: str | None = None, values: Collection[Any] = ()) -> list[Row]:
         return [] if name == "key_pairs" else super().read(name, column, values)
 
-    def iter_pages(self, name: str) -> Iterator[list[Row]]:
-        for page in super().iter_pages(name):
-            if rows := [row for row in page if not row.get("deleted")]:
+    def iter_pages(self, name: str, columns: Collection[str] = (), after: int = -1) -> Iterator[list[Row]]:
+        for page in super().iter_pages(name, columns, after):
+            if rows := list(filter(is_current, page)):
                 yield rows
 
 

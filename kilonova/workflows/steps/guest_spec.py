@@ -44,6 +44,18 @@ def build_guest(
 
     vifs: in the form that `workflows.steps.ports` returns.
     """
+    return describe_guest(api.settings.instance_name_template, server, extra, vifs, disks, password)
+
+
+def describe_guest(
+    name_template: str,
+    server: Server,
+    extra: ServerExtra,
+    vifs: Sequence[dict[str, Any]],
+    disks: Sequence[Disk],
+    password: str | None = None,
+) -> GuestSpec:
+    """Return what `build_guest` does, without a cloud. name_template: `[DEFAULT] instance_name_template`."""
     return GuestSpec(
         uuid=server.uuid,
         name=server.display_name,
@@ -66,7 +78,7 @@ def build_guest(
         config_drive=server.config_drive,
         pci_requests=from_json(extra.pci_requests) if extra.pci_requests else (),
         strict=server.strict_hardware,
-        instance_name=format_instance_name(api.settings.instance_name_template, server),
+        instance_name=format_instance_name(name_template, server),
         user_name=server.system_metadata.get(OWNER_USER_NAME, ""),
         project_name=server.system_metadata.get(OWNER_PROJECT_NAME, ""),
         disk_pool=server.system_metadata.get(DISK_POOL, ""),
@@ -110,6 +122,10 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         device.uuid: api.volumes.show_attachment(None, device.attachment_id)  # an administrator's project has no rights
         for device in mapped
         if device.attachment_id
+    }
+    # Of a volume that Nova has attached before Queens, only the block device has the connection.
+    attachments = {
+        key: row for key, row in attachments.items() if row.get("connection_info") or row["status"] != "attached"
     }
     connections: dict[str, Any] = {
         "vifs": ports.get_current_vifs(api, server),

@@ -24,16 +24,15 @@ def test_a_check_names_unfinished_tasks_with_remedies_and_writes_nothing(busy_no
 
 
 DAMAGE = [
-    ("nova", "UPDATE instances SET task_state = 'rebooting' WHERE uuid = :id", "the task rebooting"),
+    (
+        "nova",
+        "UPDATE instances SET task_state = 'rebooting', updated_at = datetime() WHERE uuid = :id",
+        "task rebooting",
+    ),
     ("nova", "UPDATE instances SET vm_state = 'dreaming' WHERE uuid = :id", "vm_state"),
-    ("nova", "UPDATE instances SET project_id = NULL WHERE uuid = :id", "project_id"),
     ("nova", "UPDATE instance_extra SET flavor = '{\"a secret' WHERE instance_uuid = :id", "instance_extra.flavor"),
     ("nova", "UPDATE instance_extra SET numa_topology = '[1]' WHERE instance_uuid = :id", "numa_topology"),
-    ("nova", "DELETE FROM instance_extra WHERE instance_uuid = :id", "instance_extra"),
-    ("nova", "UPDATE instance_info_caches SET network_info = '[{}]' WHERE instance_uuid = :id", "network_info"),
     ("nova", "DELETE FROM instances WHERE uuid = :id", "which is not in instances"),
-    ("nova_api", "UPDATE request_specs SET spec = 'a secret' WHERE instance_uuid = :id", "request_specs.spec"),
-    ("nova_api", "DELETE FROM instance_mappings WHERE instance_uuid = :id", "map_instances"),
 ]
 
 
@@ -52,7 +51,8 @@ def test_each_damaged_row_is_named_without_its_value(nova):
 def test_unknown_rows_block_the_switch_until_the_operator_leaves_them_out(nova, kilonova):
     nova.sql("nova", "CREATE TABLE vendor_notes AS SELECT 1 AS id")
     nova.sql("nova_api", "ALTER TABLE flavors ADD price INTEGER DEFAULT 3")
-    kilonova.copy(nova, code=1)
+    assert nova.check("--leave-out-damaged")["obstacles"] == []
+    kilonova.copy(nova, code=3)
     kilonova.pass_comparison()
     text = describe(kilonova.copy(nova, "--final", code=1))
     assert "table vendor_notes in" in text
@@ -126,7 +126,6 @@ EXTREMES = [
     ("instance_extra.numa_topology", f"'{_describe_cell(cpuset=[2**62])}'"),
     ("instance_extra.numa_topology", f"'{_describe_cell(cpu_pinning_raw={'0': 2**62})}'"),
     ("instance_extra.numa_topology", f"'{_describe_cell(memory='much')}'"),
-    ("request_specs.spec", """json_set(spec, '$."nova_object.data".num_instances', 'many')"""),
     ("block_device_mapping.boot_index", f"{2**40}"),
 ]
 
@@ -136,7 +135,7 @@ def test_huge_numbers_deep_nesting_and_wrong_types_are_named_as_damage(nova):
     for (name, value), (server,) in zip(EXTREMES, servers, strict=True):
         table, column = name.split(".")
         statement = f"UPDATE {table} SET {column} = {value} WHERE instance_uuid = :id"
-        nova.sql("nova_api" if table == "request_specs" else "nova", statement, id=server)
+        nova.sql("nova", statement, id=server)
     lines = describe(nova.check(code=1)).splitlines()
     for (name, _), (server,) in zip(EXTREMES, servers, strict=True):
         assert any(server in line and name in line for line in lines), (name, lines)

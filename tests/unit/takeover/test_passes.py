@@ -28,7 +28,7 @@ def insert_and_count(connection, table, rows):
     if seen.count(sys.argv[1]) == 3:
         os.kill(os.getpid(), signal.SIGKILL)
 server_writing.insert = insert_and_count
-offline.run(*sys.argv[2:])
+offline.run(*sys.argv[2:], neighbours=offline.RecordedNeighbours())
 """
 
 
@@ -38,7 +38,10 @@ def test_a_pass_writes_only_what_has_changed(nova, kilonova):
     assert kilonova.copy(nova)["written"] == 0
     changed, archived = nova.find("shutoff"), nova.find("paused")
     nova.sql("nova", "INSERT INTO tags (resource_id, tag) VALUES (:id, 'new')", id=changed)
-    nova.sql("nova", "UPDATE instance_actions_events SET traceback = 'x' WHERE id = 1")
+    actions = "SELECT id FROM instance_actions WHERE instance_uuid = :id"
+    nova.sql(
+        "nova", f"UPDATE instance_actions_events SET host = 'x' WHERE action_id IN ({actions})", id=nova.find("moved")
+    )
     nova.archive(archived)
     nova.sql("nova_api", "UPDATE flavors SET name = 'renamed' WHERE flavorid = '1'")
     assert kilonova.copy(nova)["written"] == 2

@@ -1,0 +1,79 @@
+"""Tells the operator what to do next in a takeover, from what the passes and the comparison have stored."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Sequence
+from typing import Any, Final
+
+from kilonova.cells.cell_databases import Cells
+from kilonova.db.queries import takeover
+from kilonova.sql.engine import Database
+from kilonova.takeover import last_pass, records
+from kilonova.takeover.problems import Report
+
+_NOVA_FILE: Final = ("--config-file", "/etc/nova/nova.conf")
+_CHECK_HOST: Final = shlex.join(("kilonova", "import", "host", *_NOVA_FILE, "--dry-run"))
+_MAX_NAMES: Final = 10
+
+
+def record(api: Database, report: Report, set_aside: Collection[str], **words: Sequence[str]) -> None:
+    """Store the result of a pass.
+
+    words: `files`, the options that name both deployments, and `choices`, its other options. By default the last ones.
+    """
+    summary = {
+        "obstacles": sum(not row.dispensable for row in report.obstacles),
+        "leftovers": sum(row.dispensable for row in report.obstacles),
+        "unchecked": report.unchecked_hosts,
+        "set_aside": sorted(set_aside),
+    }
+    known = records.read_fact(api, records.LAST_REPORT) or {}
+    with api.write() as connection:
+        records.write_fact(connection, records.LAST_REPORT, known | summary | words)
+
+
+def list_names(names: Sequence[str]) -> str:
+    """Return the first of some names, and how many others there are."""
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {len(names) - _MAX_NAMES} more" if names[_MAX_NAMES:] else "")
+
+
+def describe(cells: Cells | None, files: Sequence[str]) -> tuple[str, str]:
+    """Return the next step as a sentence, and its command if it has one.
+
+    cells: None if Kilonova has no tables yet.
+    files: Kilonova's configuration files.
+    """
+    phase = takeover.get_phase(cells.api) if cells else None
+    if cells is None or phase in (None, takeover.COPYING):
+        last = (records.read_fact(cells.api, records.LAST_REPORT) if cells else None) or {}
+        comparison = records.read_fact(cells.api, records.COMPARISON) if cells else None
+        return _before_switch(last, comparison, last.get("files") or [*_NOVA_FILE, *_repeat("--into", files)])
+    if phase == takeover.EXPORTED:
+        return "Run `kilonova export host` on each host, and start Nova on the new databases.", ""
+    if awaited := last_pass.list_awaited_hosts(cells):
+        return f"Start the conductors and schedulers unless they run, and the agent on {list_names(awaited)}.", ""
+    if phase == takeover.SWITCHED:
+        finish = shlex.join(("kilonova", "import", "finish", *_repeat("--config-file", files)))
+        return "Read what `kilonova doctor` and `kilonova reconcile --pending` report, and end the takeover:", finish
+    return "Nothing remains to be done. Keep Nova's databases as a backup.", ""
+
+
+def _before_switch(last: dict[str, Any], comparison: dict[str, Any] | None, files: list[str]) -> tuple[str, str]:
+    copy = shlex.join(("kilonova", "import", "nova", *files, *last.get("choices", ())))
+    if not last:
+        return f"Run `{_CHECK_HOST}` on each compute host, and then copy Nova's databases:", copy
+    if last["obstacles"]:
+        return f"Follow the remedies of the last pass's obstacles ({last['obstacles']}), and repeat it:", copy
+    if last["unchecked"]:
+        return f"Run `{_CHECK_HOST}` on {list_names(last['unchecked'])}, and repeat the pass:", copy
+    if comparison is None or comparison["unexplained"]:
+        text = "Remove or accept the differences, and compare again:" if comparison else "Compare the copy with Nova:"
+        urls = ("--nova", *comparison["nova_urls"]) if comparison and comparison["nova_urls"] else ()
+        return text, shlex.join(("kilonova", "import", "compare", *files, *(url.rstrip("/") for url in urls)))
+    leave_out = " --leave-out-damaged" if last["leftovers"] else ""
+    return "Stop Nova's API, then its other services, and make the last pass:", f"{copy} --final{leave_out}"
+
+
+def _repeat(option: str, values: Sequence[str]) -> list[str]:
+    return [word for value in values for word in (option, value)]
