@@ -20,7 +20,10 @@ from tests.deploy.temporary_databases import SERVERS, databases
 from tests.takeover import offline, recorded
 
 _LAST_PASS_GOAL = (10_000, 60.0)  # servers, seconds
-_MEMORY_GOAL_MB = 500
+_MEMORY_GOAL_MB = 300
+_DELETED_PER_SERVER = 10
+_SERVERS_PER_HOST = 20
+_AUDITS_PER_HOST = 365 * 24
 _TOLERANCE = 1.15  # of the CPU per server in a larger cloud
 _FIRST_ID = 10_000
 _SEQUENCE = sa.literal_column("seq", sa.Integer)
@@ -55,6 +58,29 @@ def _add_copies(nova: offline.Nova, count: int) -> None:
                     connection.execute(metadata.tables[name].insert().from_select(list(values), select))
 
 
+def _add_history(nova: offline.Nova, kept: int, hosts: int) -> None:
+    """Delete all copies but the first `kept`, as Nova does, and add a year of hourly usage audits."""
+    nova.sql("nova", "UPDATE instances SET deleted = id, deleted_at = updated_at WHERE id > :id", id=_FIRST_ID + kept)
+    for table in set(SERVER_COLUMNS) - {"tags", "share_mapping", "instance_actions"}:
+        joined = f"{table} t JOIN instances i ON i.uuid = t.instance_uuid"
+        nova.sql("nova", f"UPDATE {joined} SET t.deleted = t.id, t.deleted_at = i.deleted_at WHERE i.deleted != 0")
+    is_deleted = f"BETWEEN '{kept + 1:08x}' AND '000fffff'"  # the UUID of a copy begins with its number
+    nova.sql("nova_api", f"UPDATE instance_mappings SET queued_for_delete = 1 WHERE instance_uuid {is_deleted}")
+    nova.sql("placement", f"DELETE FROM allocations WHERE consumer_id {is_deleted}")
+    nova.sql("placement", f"DELETE FROM consumers WHERE uuid {is_deleted}")
+    _add_audits(nova, hosts, 0, _AUDITS_PER_HOST)
+
+
+def _add_audits(nova: offline.Nova, hosts: int, first_hour: int, hours: int) -> None:
+    columns = (
+        "deleted, task_name, state, message, task_items, errors, host, period_beginning, period_ending, created_at"
+    )
+    start, end = (f"'2026-01-01' + INTERVAL (seq DIV {hosts} + {later}) HOUR" for later in (0, 1))
+    values = f"0, 'instance_usage_audit', 'DONE', 'Done.', 20, 0, concat('host', seq % {hosts}), {start}, {end}, {end}"
+    sequence = f"seq_{first_hour * hosts}_to_{(first_hour + hours) * hosts - 1}"
+    nova.sql("nova", f"INSERT INTO task_log ({columns}) SELECT {values} FROM {sequence}")
+
+
 def _build_value(column: str, value: Any, ids: tuple[str, str]) -> sa.ColumnElement[Any]:
     if found := next((one for one in ids if isinstance(value, str) and one in value), None):
         return sa.func.replace(value, found, _renumber(found))
@@ -84,7 +110,7 @@ def _measure(*words: object) -> _Figures:
     return _Figures(time.monotonic() - started, cpu, usage.ru_maxrss * 1024 / 1e6)
 
 
-def _run(size: int, directory: Path) -> Iterator[tuple[str, _Figures]]:
+def _run(size: int, directory: Path, *, history: bool) -> Iterator[tuple[str, _Figures]]:
     names = (*recorded.DATABASES, *(f"new_{name}" for name in recorded.DATABASES), *offline.OWN_DATABASES)
     with databases("mariadb", names) as url_of:
         nova = offline.Nova(directory / "nova.conf", url_of)
@@ -95,11 +121,15 @@ def _run(size: int, directory: Path) -> Iterator[tuple[str, _Figures]]:
         recorded.restore(url_of)
         recorded.restore(new.url_of, tables_only=True)
         nova.end_tasks()
-        _add_copies(nova, size - 200)
+        _add_copies(nova, size - 200 + history * size * _DELETED_PER_SERVER)
+        if history:
+            _add_history(nova, size - 200, size // _SERVERS_PER_HOST)
         words = kilonova.list_import_words(nova, "--placement", nova.file, kilonova.file)
         yield "first pass", _measure(*words)
         kilonova.pass_comparison()
-        nova.sql("nova", "UPDATE instances SET display_name = 'changed' WHERE id % 100 = 0")
+        nova.sql("nova", "UPDATE instances SET display_name = 'changed' WHERE id % 100 = 0 AND deleted = 0")
+        if history:
+            _add_audits(nova, size // _SERVERS_PER_HOST, _AUDITS_PER_HOST, 24)
         yield "last pass", _measure(*words, "--final")
         export = ("export", "nova", "--config-file", kilonova.file, "--into", new.file, *new.cell_options)
         yield "export", _measure(*export, "--placement", kilonova.file, new.file)
@@ -109,11 +139,14 @@ def main() -> None:
     """Print the figures of each size, and the goals that are missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--sizes", type=int, nargs="+", default=[10_000, 100_000], help="numbers of servers, above 200")
+    text = "add ten deleted servers for each, and a year of hourly audits of a host for every 20"
+    parser.add_argument("--history", action="store_true", help=text)
+    arguments = parser.parse_args()
     missed: list[str] = []
     per_server: dict[str, float] = {}
-    for size in sorted(parser.parse_args().sizes):
+    for size in sorted(arguments.sizes):
         with tempfile.TemporaryDirectory(prefix="kilonova-bench-") as directory:
-            for step, (seconds, cpu, memory) in _run(size, Path(directory)):
+            for step, (seconds, cpu, memory) in _run(size, Path(directory), history=arguments.history):
                 ratio = cpu / size / per_server.setdefault(step, cpu / size)
                 figures = f"{seconds:.0f} s, {cpu:.0f} s of CPU ({ratio:.2f} times as much per server), {memory:.0f} MB"
                 print(f"{size} servers, {step}: {figures}", flush=True)

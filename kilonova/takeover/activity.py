@@ -55,14 +55,23 @@ class ActivityWatch:
         for number, url in enumerate(self._urls):
             with external_database.open_snapshot(url) as connection:
                 names = set(sa.inspect(connection).get_table_names()) & {*_WATCHED, *_HEARTBEATS}
-                for name, table in snapshot.reflect(connection, names).items():
-                    marks |= {(number, label): mark for label, mark in _read_marks(connection, name, table).items()}
+                tables = snapshot.reflect(connection, names)
+                for name, table in tables.items():
+                    found = _read_marks(connection, name, table, tables.get("instances"))
+                    marks |= {(number, label): mark for label, mark in found.items()}
         return marks
 
 
-def _read_marks(connection: sa.Connection, name: str, table: sa.Table) -> dict[str, Any]:
+def _read_marks(connection: sa.Connection, name: str, table: sa.Table, instances: sa.Table | None) -> dict[str, Any]:
+    """Return values that change when a table is written. Deleted servers are left out, because they may be millions."""
     if name in _HEARTBEATS:
         rows = connection.execute(table.select()).mappings()
         return {_HEARTBEATS[name].format_map(row): dict(row) for row in rows}
     newest = (sa.func.max(table.c[column]) for column in ("id", "updated_at", "deleted_at") if column in table.c)
-    return {f"table {name}": tuple(connection.execute(sa.select(sa.func.count(), *newest).select_from(table)).one())}
+    statement = sa.select(sa.func.count(), *newest).select_from(table)
+    if instances is not None and (table is instances or "instance_uuid" in table.c):
+        if table is not instances:
+            statement = statement.join(instances, instances.c.uuid == table.c.instance_uuid)
+        is_flag = isinstance(instances.c.deleted.type, sa.Boolean)
+        statement = statement.where(instances.c.deleted == (sa.false() if is_flag else 0))
+    return {f"table {name}": tuple(connection.execute(statement).one())}

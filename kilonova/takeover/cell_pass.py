@@ -68,7 +68,8 @@ class CellPass:
             done, after = done + len(page), page[-1]["id"]
             self._options.progress(f"servers of {self._cell.name}", done, total)
         self._copy([], after, None)
-        server_reading.count_rows(database, self._report)
+        if not self._options.is_last:
+            server_reading.count_rows(database, self._report)
         unclaimed = {row.uuid: row for row in self._read(self._checks.list_unclaimed())}
         for host, obstacle in self._checks.finish(unclaimed, self._report):
             self._add_obstacle(host, obstacle)
@@ -193,7 +194,7 @@ class CellPass:
         for node, servers in self._placed.items() if placement else ():
             assert placement is not None
             try:
-                consumers = placement.get_provider_allocations(node)["allocations"]
+                consumers = placement.get_provider_allocations(node)
             except ProviderNotFound:
                 consumers = {}
             except Unavailable as error:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import nullcontext
 
+import msgspec
 import sqlalchemy as sa
 
 from kilonova.cells import denormalized_tables
@@ -23,7 +24,7 @@ from kilonova.takeover.cell_pass import CellPass
 from kilonova.takeover.host_checks import HostChecks
 from kilonova.takeover.host_import import CellHosts
 from kilonova.takeover.pass_options import PassOptions, Progress
-from kilonova.takeover.problems import Report, TakeoverRefused
+from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
 from kilonova.takeover.rows import advance_sequences, insert
 from kilonova.takeover.server_repairs import Settings
 from kilonova.takeover.server_writing import CellWriter
@@ -56,7 +57,8 @@ def run_pass(source: NovaSource, target: Target | None, options: PassOptions) ->
     settings = Settings.from_tables(tables)
     for cell in source.cells:
         _copy_cell(source, cell, target, settings, options, report)
-    leftovers.check(source, report)
+    leftovers.check(source, report, is_last=options.is_last)
+    report.obstacles += _find_orphans(source, target, options)
     report.unchecked_hosts = [host for host in report.unchecked_hosts if host not in options.set_aside]
     if target and not options.dry_run:
         _complete(source, target)
@@ -68,6 +70,18 @@ def _require_known_hosts(source: NovaSource, options: PassOptions) -> None:
     known = {row["host"] for cell in source.cells for row in cell.database.read("services", "host", named)}
     if unknown := sorted(set(named) - known):
         raise TakeoverRefused(reason=f"--set-aside names {unknown[0]}, and Nova has no service on such a host.")
+
+
+def _find_orphans(source: NovaSource, target: Target | None, options: PassOptions) -> list[Obstacle]:
+    """Return rows without a server. Nova makes none, so the last pass looks again only if they would block it."""
+    known = records.read_fact(target.cells.api, records.ORPHANS) if target and options.is_last else None
+    if known == [] or (known and options.leave_out_damaged):
+        return msgspec.convert(known, list[Obstacle])
+    found = leftovers.find_orphans(source)
+    if target and not options.dry_run:
+        with target.cells.api.write() as connection:
+            records.write_fact(connection, records.ORPHANS, msgspec.to_builtins(found))
+    return found
 
 
 def _copy_cell(

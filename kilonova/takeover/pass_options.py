@@ -23,7 +23,9 @@ class PassOptions:
     name_template: `[DEFAULT] instance_name_template`.
     set_aside: the hosts whose checks need not pass.
     dry_run: write nothing.
-    is_last: ask the neighbours only about servers that have changed, or had a repair or an obstacle.
+    is_last: ask the neighbours only about servers that have changed, or had a repair or an obstacle, and count
+        no history.
+    leave_out_damaged: rows that no server needs will not block the switch.
     rewrite: write every server again, also if Nova's rows are unchanged.
     edit: returns what is written in place of a converted server, or None to leave it out.
     """
@@ -35,6 +37,7 @@ class PassOptions:
     set_aside: Collection[str] = ()
     dry_run: bool = False
     is_last: bool = False
+    leave_out_damaged: bool = False
     rewrite: bool = False
     edit: Callable[[ConvertedServer], ConvertedServer | None] = lambda server: server
     progress: Progress = lambda what, done, total: None

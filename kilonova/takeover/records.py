@@ -43,6 +43,8 @@ UNSERVED_NODES: Final = "unserved nodes"
 """In a cell: Nova's rows of the compute nodes that have another hypervisor."""
 HOST_REPORT_PREFIX: Final = "report "
 """In the API database, followed by the UUID of Nova's cell and a host: the latest result of `import host` there."""
+ORPHANS: Final = "orphans"
+"""In the API database: the obstacles for rows without a server, as the latest pass has found them."""
 LAST_REPORT: Final = "last report"
 """In the API database: what the latest pass has found, and the words of its command."""
 

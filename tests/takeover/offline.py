@@ -59,6 +59,11 @@ def run(*words, code=0, neighbours=None):
     return output.getvalue() or errors.getvalue()
 
 
+def locate(directory, prefix=""):
+    """Return a function that returns the URL of an SQLite file in a directory by the database's name."""
+    return lambda name: f"sqlite:///{directory}/{prefix}{name}.db"
+
+
 def execute(url, statement, **values):
     """Run an SQL statement, and return its rows."""
     with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:

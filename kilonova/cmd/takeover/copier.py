@@ -109,7 +109,7 @@ class Copier:
         with deployments.open_kilonova(self.ours) as cells:
             yield cells
 
-    def copy(self, cells: Cells, *, is_last: bool = False) -> Report:
+    def copy(self, cells: Cells, *, is_last: bool = False, leave_out_damaged: bool = False) -> Report:
         """Run a pass. The first creates the missing cells."""
         with source.open_source(self.urls) as opened, translate_errors(cells.api):
             warnings = [
@@ -119,7 +119,9 @@ class Copier:
             cells.refresh()
             copy = target.prepare(opened, cells, *self._configured)
             options = self._build_options(deployments.connect_neighbours(self.ours), copy, warnings)
-            report = importer.run_pass(opened, copy, replace(options, is_last=is_last))
+            report = importer.run_pass(
+                opened, copy, replace(options, is_last=is_last, leave_out_damaged=leave_out_damaged)
+            )
         report.warnings += warnings
         self._complete(report, dry_run=False)
         next_step.record(cells.api, report, self.set_aside, **self.words or {})
@@ -134,7 +136,7 @@ class Copier:
         def copy() -> Report:
             transport = ServiceUsers(self.ours).create_transport("keystone")
             unmet = list(last_pass.find_unmet_conditions(cells.api, transport, replaces_placement=bool(self.placement)))
-            report = self.copy(cells, is_last=True)
+            report = self.copy(cells, is_last=True, leave_out_damaged=leave_out_damaged)
             report.obstacles += unmet
             return report.without_leftovers() if leave_out_damaged else report
 

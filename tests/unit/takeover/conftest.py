@@ -5,13 +5,9 @@ import shutil
 import pytest
 
 from tests.takeover import recorded
-from tests.takeover.offline import Kilonova, Nova
+from tests.takeover.offline import Kilonova, Nova, locate
 
 KEPT_PLAIN_SERVERS = 4
-
-
-def locate(directory, prefix=""):
-    return lambda name: f"sqlite:///{directory}/{prefix}{name}.db"
 
 
 @pytest.fixture(scope="session")
