@@ -9,6 +9,7 @@ import msgspec
 
 from kilonova.core.numa.cpus import MAX_CPUS, list_cpus, parse, to_mask
 from kilonova.core.numa.topology import GuestCell, GuestTopology
+from kilonova.core.pci.ports import ALL_VNIC_TYPES
 from kilonova.core.pci.requests import PciRequest
 from kilonova.takeover.rows import Row, check_types
 from kilonova.takeover.versioned_objects import wrap
@@ -88,6 +89,25 @@ def pci_request_from_nova(fields: Row) -> PciRequest:
         "requester": fields.get("requester_id"),
     }
     return msgspec.convert(document, PciRequest)
+
+
+def assign_ports(requests: list[PciRequest], vifs: list[Row]) -> list[PciRequest]:
+    """Name the port of each request that is not for an alias, which Nova has done only since Stein.
+
+    vifs: of the info cache. A request for which no port remains is left out: its port was detached.
+    """
+    taken = {request.requester for request in requests}
+    free = [vif for vif in vifs if vif.get("vnic_type") in ALL_VNIC_TYPES and vif["id"] not in taken]
+    assigned = []
+    for request in requests:
+        if request.alias or request.requester:
+            assigned.append(request)
+        elif free:
+            wanted = {spec.get("physical_network") for spec in request.specs}
+            vif = max(free, key=lambda vif: (vif.get("profile") or {}).get("physical_network") in wanted)
+            free.remove(vif)
+            assigned.append(msgspec.structs.replace(request, requester=vif["id"], id=request.id or vif["id"]))
+    return assigned
 
 
 def pci_request_to_nova(request: PciRequest) -> dict[str, Any]:

@@ -59,7 +59,7 @@ def from_nova(fields: Row, instance: Row, *, is_bfv: bool) -> RequestSpec:
         availability_zone=fields.get("availability_zone"),
         scheduler_hints=hints,
         group=_group_from_nova(group, hints) if group else None,
-        pci_requests=tuple(map(hardware.pci_request_from_nova, requests)),
+        pci_requests=tuple(hardware.pci_request_from_nova(row) for row in requests if row.get("alias_name")),
     )
     return check_types(spec)
 

@@ -50,6 +50,8 @@ def convert(server: NovaServer, cell: str, neutron: NeutronCache) -> ConvertedSe
         flavor = request_specs.flavor_from_nova(versioned_objects.load(extra["flavor"])["cur"])
     with parsing("instance_extra.pci_requests"):
         requests = [hardware.pci_request_from_nova(row) for row in json.loads(extra.get("pci_requests") or "[]") or ()]
+    with parsing("instance_info_caches.network_info"):
+        requests = hardware.assign_ports(requests, _load_vifs(server))
     vifs, devices = _convert_vifs(server, requests, neutron), _convert_devices(server, flavor.swap)
     instance = _convert_instance(server, msgspec.to_builtins(flavor), vifs, devices)
     addresses = {row["address"]: row for vif in vifs for row in vif["fixed_ips"]}
