@@ -31,6 +31,7 @@ from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.serialization import dump_host
 from kilonova.core.pci import mdev, ports
 from kilonova.core.pci import pools as pci
+from kilonova.core.pci.held_devices import HeldDevice, list_held
 from kilonova.core.scheduling.host_fit import HardwareRequest
 from kilonova.virt.driver import Driver, GuestNotFound, GuestUnharmed, Inventory, Lifecycle, Pinning, need, offers
 from kilonova.virt.guest_specs import StoredSpecs
@@ -45,10 +46,14 @@ Allocator = Callable[[Sequence[DedicatedResources]], DedicatedResources]
 
 @dataclass(frozen=True, slots=True)
 class FreeResources:
-    """A host's free NUMA resources and PCI pools, serialized by `core.numa.serialization` and `core.pci.pools`."""
+    """A host's free NUMA resources and PCI pools, serialized by `core.numa.serialization` and `core.pci.pools`.
+
+    held_devices: the other PCI devices, which an export to Nova needs.
+    """
 
     numa_topology: str | None = None
     pci_stats: str | None = None
+    held_devices: tuple[HeldDevice, ...] = ()
 
 
 NO_FREE_RESOURCES = FreeResources()
@@ -280,7 +285,9 @@ def _find(held: Sequence[DedicatedResources], server: str) -> DedicatedResources
 def _serialize_free(offered: OfferedHardware, held: Sequence[DedicatedResources]) -> FreeResources:
     available = offered.compute_free(held)
     topology = None if available.topology is None else dump_host(available.topology)
-    return FreeResources(topology, pci.to_json(offered.name_providers(available.pools)) if offered.devices else None)
+    pools = pci.to_json(offered.name_providers(available.pools)) if offered.devices else None
+    holders = {address: row.server for row in held for address in (*row.pci_devices, *row.port_devices)}
+    return FreeResources(topology, pools, list_held(offered.devices, holders))
 
 
 def _build_request(guest: GuestSpec) -> HardwareRequest:

@@ -20,7 +20,7 @@ from kilonova.bus.resource_reports import HostReport
 from kilonova.core import json, memory_encryption
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
-from kilonova.core.pci import mdev
+from kilonova.core.pci import held_devices, mdev
 from kilonova.core.pci.devices import AssignableDevice
 from kilonova.core.pci.placement import get_resource_class, provider_uuid
 from kilonova.core.pci.placement import parse_traits as traits_of
@@ -259,7 +259,8 @@ def build_host_report(
         disk_available_least=state.free_disk_gb,
         supported_instances=identity.supported_instances,
         stats={"num_instances": usage.guests, "kilonova_release": __version__}
-        | ({"booted_at": identity.booted_at} if identity.booted_at else {}),
+        | ({"booted_at": identity.booted_at} if identity.booted_at else {})
+        | held_devices.to_stats(left.held_devices),
         cpu_allocation_ratio=settings.cpu_allocation_ratio or settings.initial_cpu_allocation_ratio,
         ram_allocation_ratio=settings.ram_allocation_ratio or settings.initial_ram_allocation_ratio,
         disk_allocation_ratio=settings.disk_allocation_ratio or settings.initial_disk_allocation_ratio,
