@@ -98,10 +98,11 @@ def _image_from_nova(fields: Row) -> ImageSpec:
     return image
 
 
-def to_nova(spec: RequestSpec, server: str) -> Row:
+def to_nova(spec: RequestSpec, server: str, *, with_topology: bool = True) -> Row:
     """Return a RequestSpec, without what Nova does not store either. Raises TopologyInvalid."""
     flavor, group = spec.flavor, spec.group
-    topology = build_guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, spec.image.properties)
+    sources = flavor.vcpus, flavor.memory_mb, flavor.extra_specs, spec.image.properties
+    topology = build_guest_topology(*sources) if with_topology else None
     requests = [wrap("InstancePCIRequest", **hardware.pci_request_to_nova(request)) for request in spec.pci_requests]
     return wrap(
         "RequestSpec",
