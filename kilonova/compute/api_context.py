@@ -24,6 +24,7 @@ from kilonova.core.concurrency.independent_calls import CallAll, in_turn
 from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
+from kilonova.db.queries.way_back import WayBackCache
 from kilonova.db.queries.workflows.journal import get_tables
 from kilonova.db.queries.workflows.journal_statements import JournalTables
 from kilonova.sql.engine import Database
@@ -42,6 +43,7 @@ class ApiContext:
 
     journals: names of the databases whose workflows this process runs; None for all.
     call_all: makes calls to other services that do not depend on each other. Only one may use the workflow's run.
+    way_back: what the API refuses so that the cloud can be given back to Nova.
     """
 
     cells: Cells
@@ -62,6 +64,7 @@ class ApiContext:
     notifications: Notifications = field(default_factory=lambda: Notifications(None))
     port_batches: PortBatches = field(default_factory=PortBatches)
     call_all: CallAll = in_turn
+    way_back: WayBackCache = field(default_factory=WayBackCache)
 
     def databases(self) -> Sequence[str]:
         """Return the names of the databases whose workflows this process runs."""

@@ -37,6 +37,7 @@ from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
 from kilonova.core.metrics import OFF, Meters
+from kilonova.db.queries import way_back
 from kilonova.sql.transient_errors import log_failure
 
 with lazy_imports.postpone():
@@ -318,6 +319,9 @@ class ReconcilerLoop:
         done = {finding.key: finding.text for finding in repaired}
         if applied := len(done.keys() & held.keys()):
             LOG.warning("User %s has applied %s repairs of reconciler %s", ctx.user_id, applied, row.name)
+        if (applied or errors) and self._report_only():  # ports, volumes or guests may now differ from Nova's rows
+            with self._api.cells.api.write() as connection:
+                way_back.update(connection, baseline=None)
         if errors:
             raise errors[0]
         for finding in chosen:  # these need neither approval nor a grace period

@@ -10,25 +10,24 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any, Final
 
-import msgspec
 import sqlalchemy as sa
 
-from kilonova.cells.cell_databases import Cells
+from kilonova.cells.cell_databases import Cell, Cells
 from kilonova.core import json
 from kilonova.core.data_classes import dataclass
-from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries import takeover
+from kilonova.db.queries import takeover, way_back
 from kilonova.sql import external_database
 from kilonova.sql.engine import Database
-from kilonova.takeover import obstacles, placement_export, records, request_specs, snapshot, target
+from kilonova.takeover import api_export, obstacles, placement_export, records, snapshot, target
 from kilonova.takeover.activity import ActivityWatch
-from kilonova.takeover.destination import Destination
+from kilonova.takeover.destination import CHANGE_IT, Destination
 from kilonova.takeover.host_export import HostExporter
 from kilonova.takeover.importer import Progress
 from kilonova.takeover.interfaces import NeutronCache
-from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
+from kilonova.takeover.problems import Obstacle, Repair, Report, TakeoverRefused
 from kilonova.takeover.rows import Row, group_by
+from kilonova.takeover.server_conversions import ServerConverter
 from kilonova.takeover.server_export import ServerExporter, get_ec2_ids
 from kilonova.takeover.server_writing import SERVER_COLUMNS
 from kilonova.takeover.settings_import import API_TABLES
@@ -36,12 +35,6 @@ from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaUrls
 
 _UNFINISHED: Final = ("running", "undoing", "parked")
-_COUNTED: Final = {
-    "flavors": "flavors",
-    "aggregates": "aggregates",
-    "instance_groups": "server groups",
-    "key_pairs": "key pairs",
-}
 _NOT_EXPORTED: Final = {
     "archived_rows": "Kilonova has archived these rows",
     "console_auth_tokens": "console URLs expire within minutes; users request new ones",
@@ -86,6 +79,7 @@ def export(cells: Cells, options: ExportOptions) -> tuple[Report, bool]:
         written = not options.dry_run and (options.force or not report.obstacles)
         for destination in reversed(run.destinations) if written else ():  # the API database last
             destination.connection.commit()
+    report.repairs = list(dict.fromkeys(report.repairs))
     if written and not options.force and takeover.get_phase(cells.api) != takeover.COPYING:
         with cells.api.write() as connection:
             takeover.set_phase(connection, takeover.EXPORTED)
@@ -98,6 +92,7 @@ def cancel(api: Database) -> None:
         raise TakeoverRefused(reason="The cloud has not been given back to Nova.")
     with api.write() as connection:
         takeover.set_phase(connection, takeover.SWITCHED)
+        way_back.update(connection, frozen=False, baseline=None)
 
 
 def _get_url(database: Database) -> str:
@@ -122,21 +117,29 @@ class _Export:
         urls = {row["uuid"]: url for row, url in zip(mappings, self._options.nova.locate(mappings), strict=True)}
         self.destinations[0].require_empty((*API_TABLES, "instance_mappings", "request_specs"))
         ids = {row["uuid"]: row["id"] for row in mappings}
-        self._copy_api(source, self.destinations[0], {ours: ids[theirs] for ours, theirs in pairs.items()})
-        for cell in self._cells.list_all():
-            revision = self._open_destination(urls[pairs[cell.uuid]], is_api=False).revision
-            destination = self.destinations[-1]
-            destination.require_empty(("instances", "services", "compute_nodes"))
-            source = self._open_source(cell.database, cell_schema.metadata)
-            _CellExport(cell.name or cell.uuid, source, destination, revision, self._options, self._report).copy()
+        cell_ids = {ours: ids[theirs] for ours, theirs in pairs.items()}
+        cells = [self._open_cell(cell, urls[pairs[cell.uuid]]) for cell in self._cells.list_all()]
+        flavor_ids = api_export.copy_settings(source, self.destinations[0], cell_ids)
+        with_hosts = [cell for cell in cells if cell.hosts.node_ids] or cells
+        version = min(cell.hosts.service_version for cell in with_hosts)
+        converter = ServerConverter(version, self.destinations[-1].limits, flavor_ids, self._report)
+        api_export.copy_servers(source, self.destinations[0], cell_ids, converter)
+        for cell in cells:
+            cell.copy(converter)
         if self._options.placement:
             ours, theirs = self._options.placement
-            self.destinations.append(
-                placement_export.open_destination(self._stack.enter_context(external_database.open_for_writing(theirs)))
-            )
+            connection = self._stack.enter_context(external_database.open_for_writing(theirs))
+            self.destinations.append(placement_export.open_destination(connection, self._report))
             placement_export.export(
                 self._stack.enter_context(external_database.open_snapshot(ours)), self.destinations[-1], self._report
             )
+
+    def _open_cell(self, cell: Cell, url: str) -> _CellExport:
+        revision = self._open_destination(url, is_api=False).revision
+        destination = self.destinations[-1]
+        destination.require_empty(("instances", "services", "compute_nodes"))
+        source = self._open_source(cell.database, cell_schema.metadata)
+        return _CellExport(cell.name or cell.uuid, source, destination, revision, self._options, self._report)
 
     def _open_destination(self, url: str, *, is_api: bool) -> Snapshot:
         connection = self._stack.enter_context(external_database.open_for_writing(url))
@@ -146,7 +149,7 @@ class _Export:
                 " written. Create new ones."
             )
         described = snapshot.describe_nova(connection, is_api=is_api)
-        self.destinations.append(Destination(connection, described.tables))
+        self.destinations.append(Destination(connection, described.tables, self._report))
         return described
 
     def _open_source(self, database: Database, metadata: sa.MetaData) -> Snapshot:
@@ -161,38 +164,6 @@ class _Export:
                 Obstacle(f"workflow {row['name']} of {row['subject']}", "It has not ended.", remedy)
             )
         return source
-
-    def _copy_api(self, source: Snapshot, destination: Destination, cell_ids: Mapping[str, int]) -> None:
-        for name in API_TABLES:
-            rows = source.read(name)
-            if name in _COUNTED:
-                self._report.copied[_COUNTED[name]] += len(rows)
-            destination.insert(
-                name,
-                [row | {"cell_id": cell_ids[row["cell_uuid"]]} for row in rows] if name == "host_mappings" else rows,
-            )
-        for row in source.read("cell_mappings"):
-            mappings = destination.tables["cell_mappings"]
-            destination.connection.execute(
-                mappings.update().where(mappings.c.id == cell_ids[row["uuid"]]).values(disabled=row["disabled"])
-            )
-        for page in source.iter_pages("instance_mappings"):
-            destination.insert("instance_mappings", [row | {"cell_id": cell_ids.get(row["cell_uuid"])} for row in page])
-        for page in source.iter_pages("request_specs"):
-            destination.insert("request_specs", [row | {"spec": _convert_spec(row)} for row in page])
-        for row in source.read("build_requests"):
-            self._report.obstacles.append(
-                Obstacle(
-                    f"server {row['instance_uuid']}", "It has no cell yet.", "Wait until it is built, or delete it."
-                )
-            )
-        destination.finish()
-
-
-def _convert_spec(row: Row) -> str:
-    return json.dump_str(
-        request_specs.to_nova(msgspec.json.decode(row["spec"], type=RequestSpec), row["instance_uuid"])
-    )
 
 
 class _CellExport:
@@ -214,24 +185,24 @@ class _CellExport:
             options,
             report,
         )
-        self._hosts = HostExporter(source, destination, revision)
-        self._servers = ServerExporter(self._hosts.node_ids, options.neutron, options.bridge)
+        self.hosts = HostExporter(source, destination, revision)
+        self._servers = ServerExporter(self.hosts.node_ids, options.neutron, options.bridge)
         self._numbers: dict[str, dict[int, str]] = {"instance_id_mappings": {}, "s3_images": {}}
 
-    def copy(self) -> None:
-        self._hosts.write_hosts()
-        self._report.copied["hosts"] += len(self._hosts.node_ids)
+    def copy(self, converter: ServerConverter) -> None:
+        self.hosts.write_hosts()
+        self._report.copied["hosts"] += len(self.hosts.node_ids)
         total, done = self._source.count("instances"), 0
         for page in self._source.iter_pages("instances"):
-            self._copy_page(page)
+            self._copy_page(page, converter)
             done += len(page)
             self._options.progress(f"servers of {self._name}", done, total)
-        self._hosts.write_devices()
+        self.hosts.write_devices()
         for table, numbers in self._numbers.items():
             self._destination.insert(table, [{"id": number, "uuid": uuid} for number, uuid in numbers.items()])
         self._destination.finish()
 
-    def _copy_page(self, instances: list[Row]) -> None:
+    def _copy_page(self, instances: list[Row], converter: ServerConverter) -> None:
         source, uuids = self._source, [row["uuid"] for row in instances]
         tables = {
             name: group_by(source.read(name, column, uuids), column)
@@ -253,13 +224,28 @@ class _CellExport:
                 "instances": [instance]
             }
             rows["instance_actions_events"] = [
-                event for row in rows["instance_actions"] for event in events.get(row["id"], ())
+                event | {"instance_uuid": instance["uuid"]}
+                for row in rows["instance_actions"]
+                for event in events.get(row["id"], ())
             ]
-            self._inspect(rows, kept.get(instance["uuid"], {}))
-            for name, of_server in self._servers.convert(rows, kept.get(instance["uuid"], {})).items():
+            for name, of_server in self._convert(rows, kept.get(instance["uuid"], {}), converter).items():
                 converted.setdefault(name, []).extend(of_server)
         for name, rows_of_table in converted.items():
             self._destination.insert(name, rows_of_table)
+
+    def _convert(self, rows: Mapping[str, list[Row]], kept: Row, converter: ServerConverter) -> dict[str, list[Row]]:
+        (instance,) = rows["instances"]
+        try:
+            rows = converter.convert_rows(rows)
+            self._inspect(rows, kept)
+            return self._servers.convert(rows, kept)
+        except api_export.CONVERSION_FAILURES as error:
+            subject, problem = obstacles.describe_server(instance), api_export.describe_failure(error)
+            if instance["deleted"]:
+                self._report.repairs.append(Repair(subject, "A deleted server is left out.", problem))
+            else:
+                self._report.obstacles.append(Obstacle(subject, problem, CHANGE_IT))
+            return {}
 
     def _inspect(self, rows: Mapping[str, list[Row]], kept: dict[str, Any]) -> None:
         (instance,) = rows["instances"]
@@ -268,4 +254,4 @@ class _CellExport:
             self._numbers["instance_id_mappings" if uuid == instance["uuid"] else "s3_images"].setdefault(number, uuid)
         if not instance["deleted"]:
             self._report.obstacles += obstacles.find_common(rows)
-            self._report.obstacles += self._hosts.claim(instance, next(iter(rows["instance_extra"]), {}), kept)
+            self._report.obstacles += self.hosts.claim(instance, next(iter(rows["instance_extra"]), {}), kept)

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from itertools import count
 from typing import Final
 
-from kilonova.core import json
+from kilonova.core import ids, json
+from kilonova.core.pci import held_devices
+from kilonova.core.pci.held_devices import HeldDevice
+from kilonova.core.pci.requests import PciRequest
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.takeover import obstacles, records, releases
 from kilonova.takeover.audit_import import USAGE_AUDIT
-from kilonova.takeover.destination import Destination
+from kilonova.takeover.destination import SUBJECT, Destination
 from kilonova.takeover.problems import Obstacle
 from kilonova.takeover.rows import Row
 from kilonova.takeover.server_export import list_pci_requests
@@ -19,13 +23,18 @@ from kilonova.takeover.snapshot import Snapshot
 
 _FREE: Final = {"status": "available", "instance_uuid": None, "request_id": None}
 _UNSET: Final = dict.fromkeys(("created_at", "updated_at", "deleted_at"))
+_MATCHED: Final = ("vendor_id", "product_id", "dev_type")
+_LET_AGENT_REPORT: Final = (
+    "Let an agent of this release run on its host for a minute, so that it reports them. If the host is gone, shelve"
+    " and offload the server."
+)
 
 
 class HostExporter:
     """Writes the hosts of one cell. `claim` is called for each server between `write_hosts` and `write_devices`.
 
-    Only a guest's domain says which PCI devices of its flavor it has. So these are known for the guests that have not
-    changed since the import.
+    Agents report which PCI devices their guests have. Without a report, those of a flavor are known for the guests that
+    have not changed since the import.
     """
 
     def __init__(self, source: Snapshot, destination: Destination, revision: str) -> None:
@@ -35,20 +44,26 @@ class HostExporter:
         kept = {row["name"].removeprefix(records.HOST_PREFIX): json.loads(row["value"]) for row in facts}
         self._kept = {node["host"]: kept[node["uuid"]] for node in self._nodes if node["uuid"] in kept}
         self._claimed: dict[tuple[str, str], Row] = {}
+        self._reported = {node["host"]: held_devices.from_stats(json.loads(node["stats"])) for node in self._nodes}
+        self._devices = {node["host"]: self._list_devices(node) for node in self._nodes}
+        self._device_ids = count(1)
 
     @property
     def node_ids(self) -> dict[str, int]:
         """The id of each host's compute node."""
         return {node["host"]: node["id"] for node in self._nodes}
 
-    def write_hosts(self) -> None:
-        """Write services, nodes and usage audits. nova-compute reports a host's hardware again at its start."""
+    @property
+    def service_version(self) -> int:
+        """The version of the release that ran before, or else of the oldest one that has the schema."""
         versions = Counter(kept["version"] for kept in self._kept.values() if kept["version"])
         usual = max(versions, key=versions.__getitem__, default=0)
         oldest, newest = self._schema.oldest_service_version, self._schema.newest_service_version
-        version = (
-            usual if oldest <= usual <= newest else oldest
-        )  # nova-compute does not start beside newer services only
+        return usual if oldest <= usual <= newest else oldest  # nova-compute does not start beside newer services only
+
+    def write_hosts(self) -> None:
+        """Write services, nodes and usage audits. nova-compute reports a host's hardware again at its start."""
+        version = self.service_version
         services = [row for row in self._source.read("services") if row["binary"] == COMPUTE and not row["deleted"]]
         self._destination.insert("services", [row | {"version": version} for row in services])
         service_ids = {row["host"]: row["id"] for row in services}
@@ -56,25 +71,38 @@ class HostExporter:
         self._destination.insert(
             "compute_nodes", [row | reported | {"service_id": service_ids.get(row["host"])} for row in self._nodes]
         )
-        audits = self._source.read("usage_audits")
-        self._destination.insert(
-            "task_log", [row | {"task_name": USAGE_AUDIT, "task_items": row["instances"]} for row in audits]
-        )
+        for audits in self._source.iter_pages("usage_audits"):
+            self._destination.insert(
+                "task_log", [row | {"task_name": USAGE_AUDIT, "task_items": row["instances"]} for row in audits]
+            )
 
     def claim(self, instance: Row, extra: Row, kept: Row) -> Iterator[Obstacle]:
         """Record the PCI devices of an existing server, and yield an obstacle for each request whose are unknown."""
         host, uuid = instance["host"], instance["uuid"]
-        devices = self._kept.get(host, {}).get("pci_devices", [])
+        requests = list_pci_requests(instance, extra) if host else []
         slots = {vif["id"]: vif["profile"].get("pci_slot") for vif in instance["network_info"]}
-        for request in list_pci_requests(instance, extra) if host else ():
+        devices = self._devices.get(host, {})
+        reported = [
+            devices[row.device.address]
+            for row in self._reported.get(host, ())
+            if row.server == uuid and row.device.address not in slots.values()
+        ]
+        is_reported = len(reported) == sum(request.count for request in requests if not request.requester)
+        is_unmoved = not reported and kept.get("placed") == describe_placement(instance)
+        for request in sorted(requests, key=_count_wildcards):
             if request.requester:
-                held = [row for row in devices if row["address"] == slots.get(request.requester)]
+                held = [row for address, row in devices.items() if address == slots.get(request.requester)]
+            elif is_reported:
+                held = [row for row in reported if _matches(request, row)][: request.count]
+                reported = [row for row in reported if row not in held]
             else:
-                held = [row for row in devices if (row["instance_uuid"], row["request_id"]) == (uuid, request.id)]
-                held = held if kept.get("placed") == describe_placement(instance) else []
+                held = [
+                    row for row in devices.values() if (row["instance_uuid"], row["request_id"]) == (uuid, request.id)
+                ]
+                held = held if is_unmoved else []
             if len(held) != request.count:
                 problem = f"The databases do not say which PCI devices it has for {request.alias or request.requester}."
-                yield Obstacle(obstacles.describe_server(instance), problem, obstacles.SHELVE)
+                yield Obstacle(obstacles.describe_server(instance), problem, _LET_AGENT_REPORT)
             for row in held:
                 self._claimed[host, row["address"]] = {
                     "status": "allocated",
@@ -83,9 +111,12 @@ class HostExporter:
                 }
 
     def write_devices(self) -> None:
-        """Write the PCI devices that Nova knew. A device is unavailable if its parent or a child is allocated."""
+        """Write the PCI devices that Nova knew or guests have. nova-compute adds the others at its start.
+
+        A device is unavailable if its parent or a child is allocated.
+        """
         for node in self._nodes:
-            host, rows = node["host"], self._kept.get(node["host"], {}).get("pci_devices", [])
+            host, rows = node["host"], self._devices[node["host"]].values()
             taken = {row["address"] for row in rows if (host, row["address"]) in self._claimed}
             parents = {row["parent_addr"] for row in rows if row["address"] in taken}
             converted = []
@@ -94,5 +125,41 @@ class HostExporter:
                 state = self._claimed.get(
                     (host, row["address"]), _FREE | ({"status": "unavailable"} if is_blocked else {})
                 )
-                converted.append(row | state | _UNSET | {"compute_node_id": node["id"]})
+                own = {"id": next(self._device_ids), "compute_node_id": node["id"], SUBJECT: f"host {host}"}
+                converted.append(row | state | _UNSET | own)
             self._destination.insert("pci_devices", converted)
+
+    def _list_devices(self, node: Row) -> dict[str, Row]:
+        """Return the rows of a host's devices by address. Nova's row is used unless the hardware has changed."""
+        rows = {row["address"]: row for row in self._kept.get(node["host"], {}).get("pci_devices", [])}
+        for held in self._reported[node["host"]]:
+            new = _to_row(node["uuid"], held)
+            if any(rows.get(new["address"], {}).get(name) != new[name] for name in ("vendor_id", "product_id")):
+                rows[new["address"]] = new
+        return rows
+
+
+def _count_wildcards(request: PciRequest) -> int:
+    return sum(name not in spec for spec in request.specs for name in _MATCHED)
+
+
+def _matches(request: PciRequest, row: Row) -> bool:
+    return any(all(spec.get(name, row[name]) == row[name] for name in _MATCHED) for spec in request.specs)
+
+
+def _to_row(node: str, held: HeldDevice) -> Row:
+    device = held.device
+    facts = {name: held.tags[name] for name in ("managed", "live_migratable") if name in held.tags}
+    facts |= {"mac_address": device.mac} if device.mac and device.dev_type == "type-PF" else {}
+    return _FREE | {
+        "uuid": ids.derived_uuid(node, device.address),
+        "address": device.address,
+        "vendor_id": device.vendor_id,
+        "product_id": device.product_id,
+        "dev_type": "vdpa" if device.dev_type == "type-VDPA" else device.dev_type,
+        "dev_id": "pci_" + device.address.replace(":", "_").replace(".", "_"),
+        "label": f"label_{device.vendor_id}_{device.product_id}",
+        "numa_node": device.numa_node,
+        "parent_addr": device.parent,
+        "extra_info": json.dump_str(facts),
+    }

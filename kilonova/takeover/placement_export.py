@@ -11,8 +11,8 @@ from kilonova.core import clock
 from kilonova.operate.placement import import_source
 from kilonova.placement.store import schema
 from kilonova.takeover import snapshot
-from kilonova.takeover.destination import Destination
-from kilonova.takeover.problems import Report
+from kilonova.takeover.destination import SUBJECT, Destination
+from kilonova.takeover.problems import Repair, Report
 from kilonova.takeover.rows import Row
 from kilonova.takeover.snapshot import Snapshot
 
@@ -21,12 +21,13 @@ _TABLES: Final = (
     "resource_provider_aggregates", "resource_provider_traits", "resource_providers", "traits", "users",
 )  # fmt: skip
 _FIRST_CUSTOM_CLASS: Final = 10000
+_JOINED: Final = "An id is replaced by another one, for which the database takes it."
 
 
-def open_destination(connection: sa.Connection) -> Destination:
+def open_destination(connection: sa.Connection, report: Report) -> Destination:
     """Raise SourceUnusable or TakeoverRefused unless a database has Placement's tables, and no provider."""
     import_source.open_source(connection)
-    destination = Destination(connection, snapshot.reflect(connection, _TABLES))
+    destination = Destination(connection, snapshot.reflect(connection, _TABLES), report)
     destination.require_empty(("resource_providers", "consumers", "placement_aggregates"))
     return destination
 
@@ -52,9 +53,9 @@ def export(connection: sa.Connection, destination: Destination, report: Report) 
     )
     members = source.read("provider_aggregates")
     aggregates = _add_names(destination, "placement_aggregates", "uuid", {row["aggregate"] for row in members})
+    memberships = {(row["provider_id"], aggregates[row["aggregate"]]): _refer(row) for row in members}
     destination.insert(
-        "resource_provider_aggregates",
-        [_refer(row) | {"aggregate_id": aggregates[row["aggregate"]]} for row in members],
+        "resource_provider_aggregates", [row | {"aggregate_id": number} for (_, number), row in memberships.items()]
     )
     projects, users = (_copy_owners(source, destination, kind) for kind in ("project", "user"))
     for page in source.iter_pages("consumers"):
@@ -114,10 +115,23 @@ def _copy_owners(source: Snapshot, destination: Destination, kind: str) -> dict[
 
 
 def _add_names(destination: Destination, table: str, column: str, names: Iterable[str]) -> dict[str, int]:
-    """Insert the names that a table lacks, and return the ids of all. Placement tells custom classes by their ids."""
+    """Insert the names that a table lacks, and return the ids of all. Placement tells custom classes by their ids.
+
+    Names that the table takes for equal get the same id.
+    """
     known = {row[column]: row["id"] for row in Snapshot(destination.connection, destination.tables).read(table)}
     first = max([*known.values(), _FIRST_CUSTOM_CLASS - 1 if table == "resource_classes" else 0]) + 1
-    added = {name: number for number, name in enumerate(sorted(set(names) - known.keys()), first)}
-    now = clock.utcnow()
-    destination.insert(table, [{"id": number, column: name, "created_at": now} for name, number in added.items()])
-    return known | added
+    missing = sorted(set(names) - known.keys(), key=lambda name: (name != name.strip().lower(), name))
+    stored = {name: destination.limits[table][column].fit(name)[0] for name in missing}
+    keys = destination.fetch_sort_keys(table, column, {*known, *stored.values()})
+    by_key, now = {keys[name]: number for name, number in known.items()}, clock.utcnow()
+    added: list[Row] = []
+    for name in missing:
+        key, subject = keys[stored[name]], f"{name!r} in Placement's {table}"
+        if key in by_key:
+            destination.report.repairs.append(Repair(subject, _JOINED))
+        else:
+            by_key[key] = first + len(added)
+            added.append({"id": by_key[key], column: name, "created_at": now, SUBJECT: subject})
+    destination.insert(table, added)
+    return known | {name: by_key[keys[stored[name]]] for name in missing}

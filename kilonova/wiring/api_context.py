@@ -11,6 +11,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.db.queries.hosts import AgentDirectory
+from kilonova.db.queries.way_back import WayBackCache
 from kilonova.scheduler.resource_request import sum_resources
 from kilonova.wiring.process_components import Clients
 
@@ -46,5 +47,6 @@ def create_api_context(
         passwords=PasswordCipher(password_keys),
         notifications=notifier,
         journals=None if journals is None else tuple(journals),
+        way_back=WayBackCache(cells.api),
     )
     return api, directory

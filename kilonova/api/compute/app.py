@@ -9,13 +9,15 @@ from typing import Any
 
 from kilonova.api.compute import versions
 from kilonova.api.compute.operations import OPS
+from kilonova.compute import way_back
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.http import openapi
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT, ComputeErrorFormat
 from kilonova.http.links import get_link_base, with_link_prefix
-from kilonova.http.operation import Policy
+from kilonova.http.operation import AnyRequest, Policy
+from kilonova.http.request_checks import BODY_FIRST
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
@@ -25,6 +27,11 @@ _GENERATED_ID = re.compile(
     r"/(servers|os-volumes_boot|os-server-groups|os-hypervisors|os-services|os-volume_attachments|os-instance-actions)"
     r"/(?i:(req-)?[0-9a-f-]{36})(?=/|$)"
 )
+_WHILE_FROZEN = frozenset((
+    "confirmResize", "revertResize", "unrescue", "os-getConsoleOutput", "os-getSerialConsole", "os-getSPICEConsole",
+    "os-getVNCConsole", "/servers/{server_id}/remote-consoles",
+))  # fmt: skip
+"""Actions and paths that end a state which blocks an export, or that only read."""
 
 
 def make_app(
@@ -52,6 +59,7 @@ def make_app(
             project_in_path=True,
             relaxed=relaxed,
             auth_uri=auth_uri,
+            checks=(*BODY_FIRST, _refuse_while_frozen),
         )
         return behind(App(service))
 
@@ -69,6 +77,12 @@ def make_app(
         return app(environ, partial(_start_as_vendor_type, start_response) if wants_vendor_type else start_response)
 
     return with_link_prefix(dispatch, link_prefix)
+
+
+def _refuse_while_frozen(request: AnyRequest) -> None:
+    op = request.op
+    if op.method not in ("GET", "HEAD") and (op.action or op.path) not in _WHILE_FROZEN:
+        way_back.require_not_frozen(request.api, request.ctx)
 
 
 def _start_as_vendor_type(start_response: Callable[..., Any], status: str, headers: list[Any], *rest: Any) -> Any:

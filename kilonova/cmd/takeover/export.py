@@ -6,12 +6,28 @@ The exit code is 1 if something stands in the way, or after an error.
 from __future__ import annotations
 
 import argparse
+from functools import partial
+from typing import Final
 
 from kilonova.cmd.support import nova_options, takeover_output
 from kilonova.cmd.support.progress import ProgressPrinter
 from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.cmd.takeover import deployments, hosts
+
+_SWITCHES: Final = {
+    "freeze": (
+        "let the API refuse users' changes, so that no new task blocks the export",
+        "The API accepts changes only from administrators and services, until `kilonova export unfreeze`. Users can"
+        " still read, unrescue servers, and confirm or revert resizes.",
+    ),
+    "unfreeze": ("let the API accept users' changes again", "The API accepts the changes of all users."),
+    "give-up": (
+        "give up the way back, so that the API accepts what Nova cannot store",
+        "The way back is given up: the API accepts what Nova cannot store, and an export may lose it.",
+    ),
+}
+"""The help and the conclusion of the actions that change what the API refuses."""
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -32,6 +48,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "cancel", _cancel, "let Kilonova's services start again after an export that Nova has not used"
     )
     deployments.add_files(cancel, "--config-file", "a controller of Kilonova")
+    for name, (text, _) in _SWITCHES.items():
+        child = actions.add(name, partial(_set_way_back, name), text)
+        deployments.add_files(child, "--config-file", "a controller of Kilonova")
     hosts.configure_release(actions.add("host", hosts.release, "prepare this host and its guests for nova-compute"))
 
 
@@ -49,6 +68,18 @@ def _cancel(arguments: argparse.Namespace) -> int:
         "Kilonova's services can start, on the data from before the export: make sure that Nova has not run since."
         " Reconcilers only report until `kilonova import finish`."
     )
+    return 0
+
+
+def _set_way_back(action: str, arguments: argparse.Namespace) -> int:
+    from kilonova.takeover import way_back
+
+    with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
+        if action == "give-up":
+            way_back.give_up(cells.api)
+        else:
+            way_back.set_frozen(cells.api, frozen=action == "freeze")
+    print(_SWITCHES[action][1])
     return 0
 
 
@@ -75,5 +106,5 @@ def _export(arguments: argparse.Namespace) -> int:
         report, written = exporter.export(cells, options)
     conclusion = "Nova's new databases are filled." if written else "Nothing was written."
     obstacles = f" Obstacles: {len(report.obstacles)}." if report.obstacles else " Nothing stands in the way."
-    takeover_output.print_report(report, arguments.format, conclusion + obstacles)
+    takeover_output.print_report(report, arguments.format, conclusion + obstacles, "Converted")
     return 1 if report.obstacles and not written else 0

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from kilonova.cells.cell_databases import API
-from kilonova.compute import accelerators, crash_safe_call, extra_spec_rules, images, quotas
+from kilonova.compute import accelerators, crash_safe_call, extra_spec_rules, images, quotas, way_back
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.flavors import get_for_boot as flavor_for_boot
@@ -173,6 +173,7 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
     check_limits(api, ctx, request.metadata, request.personality)
     boot_image = devices.image or ImageSpec()
     pci_requests = flavor_image_validation.check(flavor, boot_image, api.settings.pci_aliases, strict=True)
+    way_back.check_memory_encryption(api, flavor.extra_specs, boot_image.properties)
     profile_groups = accelerators.fetch_resource_groups(api, ctx, flavor)
     interfaces = boot_networks.resolve_interfaces(
         api, ctx, request.networks, may_attach_external=request.may_attach_external

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from kilonova.compute import images
+from kilonova.compute import images, way_back
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.keypairs import get_for_boot as key_for_boot
 from kilonova.compute.servers import actions, flavor_image_validation, lookup, unique_names, update
@@ -199,6 +199,7 @@ def _check_image(
     root_gb = _get_root_device(devices).volume_size if is_bfv else flavor.root_gb
     images.check_fits(image, flavor, root_gb=root_gb, is_bfv=is_bfv)
     flavor_image_validation.check(flavor, image, api.settings.pci_aliases, strict=server.strict_hardware)
+    way_back.check_memory_encryption(api, flavor.extra_specs, image.properties)
     if other:
         size = (flavor.vcpus, flavor.memory_mb, flavor.extra_specs)
         if build_guest_topology(*size, image.properties) != build_guest_topology(*size, server.image_properties):

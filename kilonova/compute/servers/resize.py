@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from kilonova.bus.calls import ListGuests, list_guests
-from kilonova.compute import flavors, hosts, images, quotas
+from kilonova.compute import flavors, hosts, images, quotas, way_back
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.crash_safe_call import begin_call
@@ -90,6 +90,7 @@ def resize(
     check_disks(spec.flavor, flavor, is_bfv=spec.is_bfv)
     aliases = api.settings.pci_aliases
     pci_requests = flavor_image_validation.check(flavor, spec.image, aliases, strict=server.strict_hardware)
+    way_back.check_memory_encryption(api, flavor.extra_specs, spec.image.properties)
     move = Move(
         ids.new_uuid(),
         stopped=server.vm_state == states.STOPPED,

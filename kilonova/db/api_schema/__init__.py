@@ -20,6 +20,7 @@ from kilonova.db.api_schema.server_groups import (
     instance_groups,
 )
 from kilonova.db.api_schema.takeover import takeover
+from kilonova.db.api_schema.way_back import way_back
 from kilonova.db.journal_schema import define_journal_tables
 
 workflows, workflow_events, conductors = define_journal_tables(metadata)
@@ -54,6 +55,7 @@ __all__ = [
     "scheduler_decision_servers",
     "scheduler_decisions",
     "takeover",
+    "way_back",
     "workflow_events",
     "workflows",
 ]

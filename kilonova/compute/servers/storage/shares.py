@@ -11,6 +11,7 @@ import msgspec
 
 from kilonova.clients.placement import ProviderNotFound
 from kilonova.clients.rest import EndpointNotFound
+from kilonova.compute import way_back
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.action_start import start_action
@@ -79,12 +80,13 @@ def get_share(api: ApiContext, found: FoundServer, share: str) -> ServerShare:
 def attach(api: ApiContext, ctx: Context, found: FoundServer, share: str, tag: str | None) -> ServerShare:
     """Start attaching a share to a stopped server. tag: its name in the guest; by default the share's id.
 
-    Raises ShareUnusable, ShareNotFound, ShareServiceNotFound, and the errors of `start_action`.
+    Raises ShareUnusable, ShareNotFound, ShareServiceNotFound, NotExportable, and the errors of `start_action`.
     """
     server, _ = require_cell(found)
     actions.check(api, actions.ROWS["attach-share"], server, ctx)
     _check_host(api, server, share)
     share, protocol, export = _fetch_export(api, ctx, server, share)
+    way_back.check_share_tag(api, tag or share, lambda: list_shares(api, found))
     attachment = ServerShare(ids.new_uuid(), server.uuid, share, ATTACHING, tag or share, export, protocol)
     start_action(api, ctx, found, "attach-share", lambda connection: ShareParams(_insert_share(connection, attachment)))
     return attachment
