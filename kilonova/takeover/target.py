@@ -15,7 +15,7 @@ from kilonova.db.schema_sync import require_cell
 from kilonova.sql import urls
 from kilonova.sql.connectivity import translate_errors
 from kilonova.sql.engine import Database
-from kilonova.takeover import records
+from kilonova.takeover import records, way_back
 from kilonova.takeover.importer import Target
 from kilonova.takeover.problems import TakeoverRefused
 from kilonova.takeover.rows import Row
@@ -30,6 +30,7 @@ def prepare(source: NovaSource, cells: Cells, ours: ConfiguredUrls, theirs: Conf
     with cells.api.write() as connection:
         if is_new:
             takeover.set_phase(connection, takeover.COPYING)
+            way_back.begin(connection)
         records.write_fact(
             connection, records.SOURCES, {"cells": found.cell_uuids, "locations": list_locations(source)}
         )
