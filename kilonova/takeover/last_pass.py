@@ -11,7 +11,7 @@ from kilonova.db.queries import services, takeover
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.http.read_only import READ_ONLY_HEADER
 from kilonova.sql.engine import Database
-from kilonova.takeover import obstacle_kinds, records
+from kilonova.takeover import obstacle_kinds, records, way_back
 from kilonova.takeover.activity import ActivityWatch
 from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
 
@@ -44,14 +44,15 @@ def _is_responding(transport: Transport, url: str) -> bool:
     return status < 500 and READ_ONLY_HEADER.lower() not in headers
 
 
-def switch(api: Database, watch: ActivityWatch, copy: Callable[[], Report]) -> Report:
+def switch(cells: Cells, watch: ActivityWatch, copy: Callable[[], Report]) -> Report:
     """Run a pass, and make the copy writable unless the report has obstacles, or a host is not checked."""
     report = copy()
     report.obstacles += watch.finish()
     problem = "It has sent no result of a check."
     report.obstacles += [obstacle_kinds.HOST_CHECK.of(f"host {host}", problem) for host in report.unchecked_hosts]
     if not report.obstacles:
-        with api.write() as connection:
+        way_back.record_baseline(cells)
+        with cells.api.write() as connection:
             takeover.set_phase(connection, takeover.SWITCHED)
     return report
 

@@ -140,7 +140,7 @@ class Copier:
             report.obstacles += unmet
             return report.without_leftovers() if leave_out_damaged else report
 
-        return last_pass.switch(cells.api, watch, copy)
+        return last_pass.switch(cells, watch, copy)
 
     def _build_options(
         self, neighbours: Neighbours, copy: importer.Target | None, warnings: list[str]
