@@ -26,6 +26,7 @@ from kilonova.compute.servers import lookup
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
+from kilonova.conductor.reconcilers.single_checks import report_failure
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import build_requests, reconciliation
@@ -50,7 +51,8 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
             if not batch:
                 break
             after = batch[-1].id
-            held = _fetch_allocations(api, state, [node.uuid for node in batch])
+            held, failures = _fetch_allocations(api, state, [node.uuid for node in batch])
+            yield from failures
             with cell.database.read() as connection:
                 hosted = reconciliation.list_idle_on_hosts(connection, [node.host for node in batch])
             yield from _find_orphans(api, _get_server_consumers(held) - {server.uuid for server in hosted})
@@ -62,8 +64,12 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
                 return
 
 
-def _fetch_allocations(api: ApiContext, state: ReconcilerState, providers: Iterable[str]) -> ProviderAllocations:
+def _fetch_allocations(
+    api: ApiContext, state: ReconcilerState, providers: Iterable[str]
+) -> tuple[ProviderAllocations, list[Finding]]:
+    """Return the allocations of the providers, and a finding for each that cannot be read."""
     allocations: ProviderAllocations = {}
+    failures = []
     for provider in providers:
         if state.pause(_PAUSE_S):
             break
@@ -71,7 +77,9 @@ def _fetch_allocations(api: ApiContext, state: ReconcilerState, providers: Itera
             allocations[provider] = api.placement.get_provider_allocations(provider)
         except ProviderNotFound:
             continue  # its agent will create it again
-    return allocations
+        except KilonovaError as error:
+            failures.append(report_failure(f"Resource provider {provider}", error))
+    return allocations, failures
 
 
 def _get_server_consumers(held: ProviderAllocations) -> set[str]:

@@ -24,6 +24,7 @@ from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY, 
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed
+from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import ids
 from kilonova.db.queries import reconciliation, servers
@@ -52,7 +53,7 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
             for server in idle:
                 missing = [port for port in server.ports if (port, server.uuid, server.host) not in bound]
                 if missing and not state.pause(0):
-                    yield from _find_missing_ports(api, cell, server, missing)
+                    yield from isolate(f"Server {server.uuid}", _find_missing_ports(api, cell, server, missing))
 
 
 def _batch_hosts(cell: Cell) -> Iterator[list[str]]:

@@ -11,6 +11,7 @@ from kilonova.clients.shares import is_created_by_compute
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
+from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
@@ -34,13 +35,17 @@ def _find_unused_rules(api: ApiContext) -> Iterator[Finding]:
         for row in rows.list_granted(cell.database):
             by_share[row.share_id].append(row)
     for share, users in by_share.items():
-        for rule in _list_unused_rules(api, share, users):
-            text = f"No server uses the access rule of share {share} for {rule['access_to']}, so it is deleted"
-            key, repair = f"{rule['id']} {rule['state']}", partial(_delete_rule, api, share, rule["id"])
-            if rule["state"] == "error":
-                yield Finding(key, text, repair, grace=0)
-            else:  # it may belong to another cloud, or to a server that a restored database lacks
-                yield Finding(key, text, repair, unproven=True)
+        yield from isolate(f"Share {share}", _check_share(api, share, users))
+
+
+def _check_share(api: ApiContext, share: str, users: Collection[ServerShare]) -> Iterator[Finding]:
+    for rule in _list_unused_rules(api, share, users):
+        text = f"No server uses the access rule of share {share} for {rule['access_to']}, so it is deleted"
+        key, repair = f"{rule['id']} {rule['state']}", partial(_delete_rule, api, share, rule["id"])
+        if rule["state"] == "error":
+            yield Finding(key, text, repair, grace=0)
+        else:  # it may belong to another cloud, or to a server that a restored database lacks
+            yield Finding(key, text, repair, unproven=True)
 
 
 def _list_unused_rules(api: ApiContext, share: str, users: Collection[ServerShare]) -> list[Doc]:

@@ -11,6 +11,7 @@ from kilonova.compute.servers import shelve
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers.action_timeouts import get_owner_context
 from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
@@ -31,12 +32,15 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
         with cell.database.read() as connection:
             uuids = reconciliation.list_shelved(connection)
         for server in servers.get_many(cell.database, uuids):
-            since = server.system_metadata.get(shelve.SHELVED_AT)
-            if since and clock.age(datetime.fromisoformat(since)) >= offload_time:
-                text = f"Server {server.uuid} was shelved more than {offload_time} seconds ago and leaves its host"
-                yield Finding(
-                    server.uuid, text, partial(_offload, api, FoundServer(server, cell.uuid)), 0, routine=True
-                )
+            yield from isolate(f"Server {server.uuid}", _check_server(api, FoundServer(server, cell.uuid)))
+
+
+def _check_server(api: ApiContext, found: FoundServer) -> Iterator[Finding]:
+    server, offload_time = found.server, api.settings.shelved_offload_time
+    since = server.system_metadata.get(shelve.SHELVED_AT)
+    if since and clock.age(datetime.fromisoformat(since)) >= offload_time:
+        text = f"Server {server.uuid} was shelved more than {offload_time} seconds ago and leaves its host"
+        yield Finding(server.uuid, text, partial(_offload, api, found), 0, routine=True)
 
 
 def _offload(api: ApiContext, found: FoundServer) -> bool:

@@ -22,6 +22,7 @@ from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed, is_gone
+from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, reconciliation
@@ -45,14 +46,18 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
             if state.pause(0):
                 return
         for volume in api.volumes.list_volumes(None, all_tenants=True, status="detaching"):
-            if repairs.can_roll_back(api, volume["id"]):
-                text = f"Volume {volume['id']} was being detached, and nobody does it; it stays with its server"
-                yield Finding(f"detaching {volume['id']}", text, partial(repairs.roll_back, api, volume["id"]))
+            yield from isolate(f"Volume {volume['id']}", _check_detaching(api, volume["id"]))
     except EndpointNotFound:
         return
     for attachment in state.facts.keys() - listed_ids:
         del state.facts[attachment]
     yield from _check_block_devices(api, state, listed_ids)
+
+
+def _check_detaching(api: ApiContext, volume: str) -> Iterator[Finding]:
+    if repairs.can_roll_back(api, volume):
+        text = f"Volume {volume} was being detached, and nobody does it; it stays with its server"
+        yield Finding(f"detaching {volume}", text, partial(repairs.roll_back, api, volume))
 
 
 def _check_attachments(api: ApiContext, state: ReconcilerState, page: list[Doc]) -> Iterator[Finding]:
@@ -69,23 +74,29 @@ def _check_attachments(api: ApiContext, state: ReconcilerState, page: list[Doc])
     for row in with_server:
         if row["instance"] not in idle:
             continue
-        server = idle[row["instance"]]
-        if server is None and row["status"] == "reserved" and leak_evidence.was_never_built(api, row["instance"]):
-            server = ServerStateRow(row["instance"], None, True, states.DELETED, False)
-        if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
-            yield from _check_unknown_server(api, state, row)
-        elif (row["instance"], row["id"]) not in known:
-            yield _build_removal(api, row, server)
-        elif (
-            row["status"] in _INCOMPLETE_STATUSES
-            and server is not None
-            and server.host is not None
-            and _is_usable(api, row)
-        ):
-            text = (
-                f"Server {row['instance']} has volume {row['volume_id']}, whose attachment was not completed; it is now"
-            )
-            yield Finding(f"half {row['id']}", text, partial(repairs.complete, api, row))
+        facts = {"is_mapped": row["instance"] in mapped, "is_known": (row["instance"], row["id"]) in known}
+        yield from isolate(
+            f"Attachment {row['id']}", _check_attachment(api, state, row, idle[row["instance"]], **facts)
+        )
+
+
+def _check_attachment(
+    api: ApiContext, state: ReconcilerState, row: Doc, server: ServerStateRow | None, *, is_mapped: bool, is_known: bool
+) -> Iterator[Finding]:
+    if server is None and row["status"] == "reserved" and leak_evidence.was_never_built(api, row["instance"]):
+        server = ServerStateRow(row["instance"], None, True, states.DELETED, False)
+    if server is None and not is_mapped and not api.settings.only_compute_service:
+        yield from _check_unknown_server(api, state, row)
+    elif not is_known:
+        yield _build_removal(api, row, server)
+    elif (
+        row["status"] in _INCOMPLETE_STATUSES
+        and server is not None
+        and server.host is not None
+        and _is_usable(api, row)
+    ):
+        text = f"Server {row['instance']} has volume {row['volume_id']}, whose attachment was not completed; it is now"
+        yield Finding(f"half {row['id']}", text, partial(repairs.complete, api, row))
 
 
 def _is_usable(api: ApiContext, attachment: Doc) -> bool:
@@ -173,7 +184,7 @@ def _check_block_devices(api: ApiContext, state: ReconcilerState, listed_ids: se
             after = batch[-1].id
             for row in batch:
                 if row.attachment not in listed_ids and not state.pause(0):
-                    yield from _check_missing_attachment(api, cell, row)
+                    yield from isolate(f"Volume {row.volume}", _check_missing_attachment(api, cell, row))
 
 
 def _check_missing_attachment(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> Iterator[Finding]:
