@@ -54,7 +54,7 @@ from kilonova.virt.driver import (
     need,
     offers,
 )
-from kilonova.virt.guest_specs import Choices
+from kilonova.virt.guest_specs import Choices, StoredSpecs
 from kilonova.virt.shared_storage import check_shared_storage
 
 Result = dict[str, Any]
@@ -133,6 +133,15 @@ def _get_choices(driver: Driver, host: str, server: str) -> dict[str, str]:
     with suppress(GuestNotFound):
         return dict(need(driver, Choices).choices(host, server)) if offers(driver, Choices) else {}
     return {}
+
+
+def _list_volumes(driver: Driver, host: str, server: str) -> tuple[str, ...] | None:
+    with suppress(GuestNotFound):
+        if offers(driver, StoredSpecs):
+            return tuple(
+                disk.volume_id for disk in need(driver, StoredSpecs).spec(host, server).disks if disk.volume_id
+            )
+    return None
 
 
 def _build_spawn_result(driver: Driver, host: str, started: GuestState, guest: GuestSpec) -> Result:
@@ -424,6 +433,7 @@ def list_guests(
             guest.server in last_workflows,
             last_workflows.get(guest.server, 0),
             _get_choices(driver, host, guest.server) if request.choices else {},
+            _list_volumes(driver, host, guest.server) if guest.server == request.volumes_of else None,
         )
         for host, guest in listed
     )

@@ -44,6 +44,8 @@ FEATURES: Final = (
 OPTIONAL: Final = {
     "AgentHeartbeat.faults": "Without it, each host in `silent` has an unreachable hypervisor.",
     "AgentHeartbeat.names": "Without it, the conductor compares the number of hosts.",
+    "Guest.volumes": "Without it, only an operator attaches a volume again that the volume service has freed.",
+    "ListGuests.volumes_of": "Without it, the reply lacks `Guest.volumes`.",
 }
 """The parts without which agents and conductors work correctly, each with the reason."""
 

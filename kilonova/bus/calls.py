@@ -314,10 +314,15 @@ class SetAdminPassword(msgspec.Struct, frozen=True):
 
 
 class ListGuests(msgspec.Struct, frozen=True):
-    """A request to list the guests on the given hosts. choices: fill in `Guest.choices`."""
+    """A request to list the guests on the given hosts.
+
+    choices: fill in `Guest.choices`.
+    volumes_of: the server for whose guest to fill in `Guest.volumes`.
+    """
 
     hosts: tuple[str, ...]
     choices: bool = False
+    volumes_of: str = ""
 
 
 class Guest(msgspec.Struct, frozen=True):
@@ -327,6 +332,7 @@ class Guest(msgspec.Struct, frozen=True):
     made: whether the agent created the guest.
     last_workflow: a number that changes whenever a new workflow sends the agent a command for this server.
     choices: what its host has chosen for it (`virt.guest_specs.Choices`), if the request asks for that.
+    volumes: the ids of the volumes that it has as disks; None if the agent does not say.
 
     A request to remove or stop the guest repeats `last_workflow`. The agent ignores the request if the number has
     changed, because the server may have been migrated to this host meanwhile.
@@ -338,6 +344,7 @@ class Guest(msgspec.Struct, frozen=True):
     made: bool = False
     last_workflow: int | None = None
     choices: dict[str, str] = {}
+    volumes: tuple[str, ...] | None = None
 
 
 class Guests(msgspec.Struct, frozen=True):

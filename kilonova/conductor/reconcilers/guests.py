@@ -267,6 +267,18 @@ def is_running_on(api: ApiContext, host: str | None, server: str) -> bool:
         return False
 
 
+def has_volume(api: ApiContext, host: str | None, server: str, volume: str) -> bool | None:
+    """Return whether a server's guest has a volume as a disk; None if there is no guest, or its agent does not say."""
+    if host is None or (agent := get_agent_uncached(api, host)) is None or not agent.alive:
+        return None
+    try:
+        host_guests = api.bus.call(list_guests, ListGuests((host,), volumes_of=server), to=agent.agent).guests
+    except KilonovaError:
+        return None
+    volumes = next((guest.volumes for guest in host_guests if guest.server == server), None)
+    return None if volumes is None else volume in volumes
+
+
 def _get_power_state(api: ApiContext, host: str | None, server: str) -> int:
     """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
     if host is None or (agent := get_agent_uncached(api, host)) is None or not agent.alive:

@@ -1,7 +1,7 @@
 """Reconciler of volumes: compares the volume service's attachments with the servers' block devices.
 
-Attachments of deleted servers, and attachments that a workflow has leaked, are deleted, which frees the volume. If a
-guest uses a volume that the volume service shows as available, it is attached again, so that no other server can take
+Attachments of deleted servers, and attachments that a workflow has leaked, are deleted, which frees the volume. If an
+agent confirms that a guest has a volume which is available, it is attached again, so that no other server can take
 it. Unfinished attaches and detaches without a workflow are completed or rolled back. Volumes are never deleted.
 
 An operator must apply the other repairs, because they rely on something being absent: a volume that the volume service
@@ -11,6 +11,7 @@ does not show, or shows as another server's, and an attachment that is not in it
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
 from kilonova.cells.cell_databases import Cell
@@ -21,11 +22,12 @@ from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADAT
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.guests import has_volume
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed, is_gone
 from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
-from kilonova.db.queries import block_devices, hosts, reconciliation
+from kilonova.db.queries import block_devices, hosts, reconciliation, servers
 from kilonova.db.queries import leak_evidence as evidence_queries
 from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow
 
@@ -201,11 +203,28 @@ def _check_missing_attachment(api: ApiContext, cell: Cell, row: VolumeAttachment
     if any(entry["attachment_id"] == row.attachment for entry in volume["attachments"]):
         text = f"{subject}, whose attachment the volume service shows but does not list. {_HINT}"
         yield Finding(f"unlisted {row.device}", text, None)
-    elif volume["status"] == "available" or users == {row.server} or (volume.get("multiattach") and users):
-        text = f"{subject} without an attachment; it gets one"
-        yield Finding(f"unattached {row.device} {row.attachment}", text, partial(repairs.restore, api, cell, row))
+    elif row.server in users and (len(users) == 1 or volume.get("multiattach")):
+        yield _build_restoration(api, cell, row, f"{subject} without an attachment; it gets one")
+    elif volume["status"] == "available" or (volume.get("multiattach") and users):
+        yield _check_freed_volume(api, cell, row, subject)
     else:
         yield _build_loss(api, cell, row, f"{subject}, which is {volume['status']} and not attached to it")
+
+
+def _check_freed_volume(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, subject: str) -> Finding:
+    """Return the repair for a volume that the volume service has freed, which depends on whether the guest has it."""
+    server = servers.get(cell.database, row.server)
+    in_guest = has_volume(api, server.host if server else None, row.server, row.volume)
+    if in_guest is None:
+        text = f"{subject} without an attachment, and no agent confirms that a guest has it. Repair: attach it again"
+        return replace(_build_restoration(api, cell, row, text), unproven=True)
+    if in_guest:
+        return _build_restoration(api, cell, row, f"{subject} without an attachment; it gets one")
+    return _build_loss(api, cell, row, f"{subject}, which neither its guest nor the volume service shows as attached")
+
+
+def _build_restoration(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, text: str) -> Finding:
+    return Finding(f"unattached {row.device} {row.attachment}", text, partial(repairs.restore, api, cell, row))
 
 
 def _build_loss(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, subject: str) -> Finding:
