@@ -101,7 +101,7 @@ class ApiReader:
         """Return all about a server; of a deleted one, its actions."""
         path = f"/servers/{server}"
         found = {"server": self._get(path), "actions": self._get(f"{path}/os-instance-actions")}
-        actions = found["actions"].get("instanceActions", [])[:_DETAILED_ACTIONS]
+        actions = [row for row in found["actions"].get("instanceActions", []) if row["request_id"]][:_DETAILED_ACTIONS]
         found["events"] = [
             self._get(f"{path}/os-instance-actions/{quote(row['request_id'], safe='')}") for row in actions
         ]

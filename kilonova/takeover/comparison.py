@@ -17,7 +17,7 @@ from kilonova.core.data_classes import dataclass
 from kilonova.sql.engine import Database
 from kilonova.takeover import differences, records
 from kilonova.takeover.api_reader import ApiReader, Responses
-from kilonova.takeover.differences import ABSENT, Difference
+from kilonova.takeover.differences import ABSENT, Acceptance, Difference
 from kilonova.takeover.importer import Progress
 from kilonova.takeover.problems import TakeoverRefused
 
@@ -31,11 +31,13 @@ class Result:
 
     compared: the number of subjects by kind.
     explained: the number of differences by (field, reason).
+    unused: the acceptances that have covered no difference.
     """
 
     compared: Counter[str] = field(default_factory=Counter)
     explained: Counter[tuple[str, str]] = field(default_factory=Counter)
     unexplained: list[Difference] = field(default_factory=list)
+    unused: list[Acceptance] = field(default_factory=list)
 
 
 def _list_fields(found: Sequence[Difference]) -> set[tuple[str, str]]:
@@ -45,12 +47,11 @@ def _list_fields(found: Sequence[Difference]) -> set[tuple[str, str]]:
 class Comparison:
     """One comparison. Raises TakeoverRefused unless the readers are of Nova and of the copy, and their errors.
 
-    accepted: glob patterns of fields whose differences the operator accepts.
     workers: how many subjects are read at once.
     """
 
     def __init__(
-        self, nova: ApiReader, kilonova: ApiReader, accepted: Sequence[str], workers: int, progress: Progress
+        self, nova: ApiReader, kilonova: ApiReader, accepted: Sequence[Acceptance], workers: int, progress: Progress
     ) -> None:
         (version, nova_is_copy), (_, is_copy) = nova.identify(), kilonova.identify()
         if nova_is_copy:
@@ -63,14 +64,16 @@ class Comparison:
         self._readers = replace(nova, version=version), replace(kilonova, version=version)
         self._accepted, self._workers, self._progress = accepted, workers, progress
         self._owners: dict[str, _Read] = {}
-        self._result = Result()
+        self._result = Result(unused=list(dict.fromkeys(accepted)))
+        self._deleted: set[str] = set()
 
     def run(self, api: Database, catch_up: Callable[[], object], placement_url: str) -> Result:
         """Compare, and store the result and the APIs' URLs for the last pass. catch_up: runs a pass of the import."""
         catch_up()
-        servers = {
-            uuid for reader in self._readers for flag in (False, True) for uuid in reader.list_servers(deleted=flag)
-        }
+        existing, self._deleted = (
+            {uuid for reader in self._readers for uuid in reader.list_servers(deleted=flag)} for flag in (False, True)
+        )
+        servers = existing | self._deleted
         subjects: dict[str, _Read] = {
             f"server {uuid}": partial(ApiReader.read_server, server=uuid) for uuid in sorted(servers)
         }
@@ -140,7 +143,21 @@ class Comparison:
         self._result.compared[subject.partition(" ")[0]] += first
         for name in sorted(nova.keys() | kilonova.keys()):
             for difference in differences.compare(subject, name, nova.get(name, ABSENT), kilonova.get(name, ABSENT)):
-                if (reason := differences.explain(difference, self._accepted)) is None:
+                if (reason := self._explain(difference, nova)) is None:
                     yield difference
                 else:
                     self._result.explained[difference.field, reason] += first
+
+    def _explain(self, difference: Difference, nova: Responses) -> str | None:
+        """Return why a difference is expected or accepted, or None. nova: all its responses about the subject."""
+        if reason := differences.explain(difference):
+            return reason
+        is_missing = difference.field == "migration" and difference.kilonova is ABSENT
+        if is_missing and difference.nova["instance_uuid"] in self._deleted:
+            return "Early releases of Nova have kept the migrations of deleted servers."
+        has_no_host = nova.get("server", {}).get("server", {}).get("OS-EXT-SRV-ATTR:host", "") is None
+        if has_no_host and difference.field.startswith("topology."):
+            return "The server has no host. Nova shows the topology that it had, and Kilonova the one that it needs."
+        covering = [row for row in self._accepted if row.covers(difference)]
+        self._result.unused = [row for row in self._result.unused if row not in covering]
+        return "Accepted with --accept." if covering else None

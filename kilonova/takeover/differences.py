@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+import re
+from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -19,6 +20,12 @@ _UNORDERED: Final = (
     "volumeAttachments", "interfaceAttachments", "flavor_access", "keypairs",
 )  # fmt: skip
 _MAX_SHOWN: Final = 80
+_NOT_SORTED_BY: Final = ("address", "bus", "path", "serial", "vf_trusted")
+"""Keys of a tagged device whose values may differ, so that they cannot pair the items of two lists."""
+_CHOSEN_KEY: Final = re.compile(
+    r"(\.(?:addresses|extra_specs|meta|metadata|properties|public_keys|scheduler_hints)\.).+"
+)
+_SUBNET_SETTINGS: Final = "Kilonova reads the settings of a subnet from Neutron, and Nova from a cache that may be old."
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +64,8 @@ def compare(subject: str, field: str, nova: Any, kilonova: Any) -> Iterator[Diff
 
 
 def _get_sort_key(item: Any) -> str:
+    if isinstance(item, dict) and "bus" in item:
+        item = {key: value for key, value in item.items() if key not in _NOT_SORTED_BY}
     return str(sorted((key, _get_sort_key(value)) for key, value in item.items()) if isinstance(item, dict) else item)
 
 
@@ -71,6 +80,22 @@ class Explanation:
     fields: str
     reason: str
     applies: Callable[[Any, Any], bool] = lambda nova, kilonova: True
+
+
+def _is_filled_in(nova: Any, kilonova: Any) -> bool:
+    return nova is None and not kilonova
+
+
+def _has_all(*keys: str) -> Callable[[Any, Any], bool]:
+    """Return a test whether Kilonova's list has an item for each of Nova's, with the same values for the keys."""
+
+    def applies(nova: Any, kilonova: Any) -> bool:
+        if not (isinstance(nova, list) and isinstance(kilonova, list)):
+            return False
+        theirs, ours = ({tuple(item.get(key) for key in keys) for item in items} for items in (nova, kilonova))
+        return len(nova) < len(kilonova) and theirs <= ours
+
+    return applies
 
 
 EXPLANATIONS: Final = (
@@ -119,13 +144,95 @@ EXPLANATIONS: Final = (
         "The agent of the server's host reports the addresses of devices, once it runs.",
         lambda _, kilonova: kilonova == "none",
     ),
+    Explanation(
+        "meta_data.json.devices.path meta_data.json.devices.serial",
+        "Kilonova also has the name of a tagged disk, and omits a serial number that it lacks.",
+        lambda nova, kilonova: nova is ABSENT or (nova is None and kilonova is ABSENT),
+    ),
+    Explanation(
+        "server.server.name server.server.config_drive server.server.progress server.server.metadata.*"
+        " server.server.fault.message server.server.flavor.swap server.server.flavor.ephemeral"
+        " server.server.scheduler_hints server.server.OS-EXT-STS:power_state server.server.OS-EXT-SRV-ATTR:hostname"
+        " server.server.OS-EXT-SRV-ATTR:*_id server.server.OS-EXT-SRV-ATTR:launch_index"
+        " server.server.os-extended-volumes:volumes_attached.delete_on_termination"
+        " volumes.volumeAttachments.delete_on_termination actions.instanceActions.request_id"
+        " events.instanceAction.events.host meta_data.json.name meta_data.json.launch_index meta_data.json.meta.*"
+        " group.name service.forced_down",
+        "Nova's row has no value, for which Kilonova has the empty one of the field's type.",
+        _is_filled_in,
+    ),
+    Explanation(
+        "ec2/meta-data/reservation-id ec2/meta-data/ami-launch-index",
+        "Nova's row has no value, for which Kilonova has the empty one of the field's type.",
+        lambda nova, kilonova: nova == "None" and kilonova in ("", "0"),
+    ),
+    Explanation(
+        "actions.instanceActions.updated_at actions.instanceActions.start_time events.instanceAction.updated_at"
+        " events.instanceAction.start_time events.instanceAction.events.start_time",
+        "Nova's row has no such time, and Kilonova shows that of its creation.",
+        lambda nova, kilonova: nova is None and kilonova is not ABSENT,
+    ),
+    Explanation(
+        "server.server.config_drive",
+        "Early releases of Nova have stored another word for true.",
+        lambda nova, kilonova: bool(nova) and nova is not ABSENT and kilonova == "True",
+    ),
+    Explanation(
+        "events.instanceAction.events.details",
+        "Kilonova keeps the first 255 characters.",
+        lambda nova, kilonova: isinstance(nova, str) and nova[:255] == kilonova,
+    ),
+    Explanation(
+        "server.server.locked",
+        "Nova refuses actions, and shows no lock because its row does not say who has set it.",
+        lambda nova, kilonova: nova is False and kilonova is True,
+    ),
+    Explanation(
+        "network_data.json.services* network_data.json.networks.services* network_data.json.networks.routes*",
+        _SUBNET_SETTINGS,
+    ),
+    Explanation(
+        "network_data.json.networks.ip_address network_data.json.networks.netmask",
+        _SUBNET_SETTINGS,
+        lambda nova, kilonova: ABSENT in (nova, kilonova),
+    ),
+    Explanation("network_data.json.networks.type", _SUBNET_SETTINGS, lambda nova, kilonova: nova[:4] == kilonova[:4]),
+    Explanation(
+        "network_data.json.networks",
+        "Kilonova lists all addresses of a port, and Nova only the first of each IP version.",
+        _has_all("link", "network_id"),
+    ),
+    Explanation("network_data.json.links", "Kilonova also lists ports without an address.", _has_all("vif_id")),
 )
 
 
-def explain(difference: Difference, accepted: Sequence[str] = ()) -> str | None:
-    """Return why a difference is expected, or None. accepted: the operator's glob patterns of fields."""
+def explain(difference: Difference) -> str | None:
+    """Return why a difference is expected, or None."""
     for row in EXPLANATIONS:
         matches = any(fnmatchcase(difference.field, pattern) for pattern in row.fields.split())
         if matches and row.applies(difference.nova, difference.kilonova):
             return row.reason
-    return "Accepted with --accept." if any(fnmatchcase(difference.field, pattern) for pattern in accepted) else None
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class Acceptance:
+    """Differences that the operator accepts.
+
+    field: a glob pattern.
+    subject: a glob pattern for a subject with or without its kind, such as a server's id; None for all.
+    """
+
+    field: str
+    subject: str | None = None
+
+    def covers(self, difference: Difference) -> bool:
+        """Return whether a difference is accepted."""
+        names = (difference.subject, difference.subject.partition(" ")[2])
+        is_of_subject = self.subject is None or any(fnmatchcase(name, self.subject) for name in names)
+        return is_of_subject and fnmatchcase(difference.field, self.field)
+
+
+def generalize(field: str) -> str:
+    """Return a glob pattern for a field, with `*` in the place of a key that users choose, such as one of metadata."""
+    return _CHOSEN_KEY.sub(r"\1*", field, count=1)

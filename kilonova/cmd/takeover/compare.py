@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import table_output
@@ -13,8 +14,10 @@ from kilonova.core.humanize import format_count
 if TYPE_CHECKING:
     from kilonova.takeover.api_reader import ApiReader
     from kilonova.takeover.comparison import Result
+    from kilonova.takeover.differences import Difference
 
-_MAX_SHOWN: Final = 200
+_MAX_GROUPS: Final = 30
+_EXAMPLES: Final = 3
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -24,8 +27,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     for name in ("Nova", "Kilonova"):
         text = f"{name}'s Compute API, which ends with /v2.1, and its metadata API"
         add(f"--{name.lower()}", nargs=2, required=True, metavar=("COMPUTE_URL", "METADATA_URL"), help=text)
-    text = "accept the differences in the fields that match this glob pattern; repeatable"
-    add("--accept", action="append", default=[], metavar="FIELD", help=text)
+    text = (
+        "accept the differences in the fields that match a glob pattern: of all subjects, or only of those that follow"
+        " it, such as a server's id; repeatable"
+    )
+    add("--accept", action="append", nargs="+", default=[], metavar=("FIELD", "SUBJECT"), help=text)
     add("--workers", type=int, choices=range(1, 65), default=4, metavar="N", help="servers to read at once (default 4)")
     table_output.add_format_option(parser)
 
@@ -34,12 +40,14 @@ def run(arguments: argparse.Namespace) -> int:
     """Compare, and print the differences. Returns 1 if one is unexplained."""
     from kilonova.cmd.takeover.copier import Copier
     from kilonova.takeover.comparison import Comparison
+    from kilonova.takeover.differences import Acceptance
     from kilonova.wiring.service_users import ServiceUsers
 
+    accepted = [Acceptance(field, subject) for field, *subjects in arguments.accept for subject in subjects or [None]]
     nova, ours = deployments.load(arguments.config_file), deployments.load(arguments.into)
     readers = _create_reader(arguments.nova, ours, nova), _create_reader(arguments.kilonova, ours, ours)
     with deployments.open_kilonova(ours) as cells:
-        comparison = Comparison(*readers, arguments.accept, arguments.workers, ProgressPrinter())
+        comparison = Comparison(*readers, accepted, arguments.workers, ProgressPrinter())
         placement_url = ServiceUsers(ours).create_client("placement").url("/")
         result = comparison.run(cells.api, lambda: Copier(arguments, nova, ours).copy(cells), placement_url)
     _print_result(result, arguments.format)
@@ -60,19 +68,39 @@ def _create_reader(urls: list[str], ours: Any, conf: Any) -> ApiReader:
 def _print_result(result: Result, form: str) -> None:
     explained = [(field, count, reason) for (field, reason), count in sorted(result.explained.items()) if count]
     unexplained = [(row.subject, row.field, row.show(row.nova), row.show(row.kilonova)) for row in result.unexplained]
+    warnings = [
+        f"--accept {row.field}{f' {row.subject}' if row.subject else ''} matches no difference."
+        for row in result.unused
+    ]
     document = {
         "compared": result.compared,
         "explained": [dict(zip(("field", "count", "reason"), row, strict=True)) for row in explained],
         "unexplained": [dict(zip(("subject", "field", "nova", "kilonova"), row, strict=True)) for row in unexplained],
+        "warnings": warnings,
     }
+    table_output.show_document(document, form, lambda _: _print_text(result, warnings))
 
-    def print_text(_document: object) -> None:
-        print(f"Compared: {', '.join(format_count(count, kind) for kind, count in sorted(result.compared.items()))}.")
-        if explained:
-            table_output.show(("Field", "Differences", "Explanation"), explained)
-        if unexplained:
-            table_output.show(("Subject", "Field", "Nova", "Kilonova"), unexplained[:_MAX_SHOWN])
-        more = f" The first {_MAX_SHOWN} are shown; -f json has all." if unexplained[_MAX_SHOWN:] else ""
-        print(f"Unexplained differences: {len(unexplained)}.{more}")
 
-    table_output.show_document(document, form, print_text)
+def _print_text(result: Result, warnings: list[str]) -> None:
+    from kilonova.takeover.differences import generalize
+
+    print(f"Compared: {', '.join(format_count(count, kind) for kind, count in sorted(result.compared.items()))}.")
+    explained: Counter[tuple[str, str]] = Counter()
+    for (field, reason), count in result.explained.items():
+        explained[generalize(field), reason] += count
+    if rows := [(field, count, reason) for (field, reason), count in sorted(explained.items()) if count]:
+        table_output.show(("Field", "Differences", "Explanation"), rows)
+    groups: dict[str, list[Difference]] = {}
+    for row in result.unexplained:
+        groups.setdefault(generalize(row.field), []).append(row)
+    examples = [
+        (field, len(found) if row is found[0] else "", row.subject, row.show(row.nova), row.show(row.kilonova))
+        for field, found in sorted(groups.items(), key=lambda group: (-len(group[1]), group[0]))[:_MAX_GROUPS]
+        for row in found[:_EXAMPLES]
+    ]
+    if examples:
+        table_output.show(("Field", "Differences", "Subject", "Nova", "Kilonova"), examples)
+    for warning in warnings:
+        print(f"Warning: {warning}")
+    more = f" {len(examples)} are shown; -f json has all." if len(examples) < len(result.unexplained) else ""
+    print(f"Unexplained differences: {len(result.unexplained)}.{more}")
