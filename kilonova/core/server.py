@@ -92,6 +92,11 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
         return {key[6:]: value for key, value in self.system_metadata.items() if key.startswith("image_")}
 
     @property
+    def is_imported(self) -> bool:
+        """Whether Nova has created the server."""
+        return EC2_ID_PREFIX + self.uuid in self.system_metadata
+
+    @property
     def strict_hardware(self) -> bool:
         """Whether every setting of the guest's hardware is either applied or refused.
 

@@ -25,7 +25,7 @@ def build_network_data(vifs: Sequence[Doc], subnets: Mapping[str, Doc]) -> Doc:
     networks: list[Doc] = []
     for vif in vifs:
         dynamic: set[str] = set()
-        for fixed in vif["fixed_ips"]:
+        for fixed in sorted(vif["fixed_ips"], key=lambda row: ":" in row["address"]):  # IPv4 first
             subnet = subnets.get(fixed["subnet_id"])
             if subnet is None or subnet["id"] in dynamic:
                 continue

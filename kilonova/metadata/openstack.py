@@ -90,12 +90,14 @@ def _list_injected_files(source: ServerMetadata, version: str) -> list[dict[str,
 
 
 def _get_public_keys(source: ServerMetadata, version: str) -> dict[str, str] | None:
-    server = source.server
-    return {server.key_name: server.key_data} if server.key_name and server.key_data else None
+    return {key["name"]: key["data"] for key in _list_keys(source, version) or ()} or None
 
 
 def _list_keys(source: ServerMetadata, version: str) -> list[dict[str, str]] | None:
     server = source.server
+    if server.key_name and server.is_imported:  # early releases of Nova have not copied the key pair
+        stored = source.data.extra.keypairs[:1]
+        return [{"name": key["name"], "type": key["type"], "data": key["public_key"]} for key in stored] or None
     if not (server.key_name and server.key_data):
         return None
     kind = next((key["type"] for key in source.data.extra.keypairs if key.get("name") == server.key_name), "ssh")

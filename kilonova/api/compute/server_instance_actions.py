@@ -49,9 +49,10 @@ ACTION = View(
 
 
 def _get_host_id(event: Any, req: ServerRequest) -> str:
+    """Return the hash of an event's host and of its action's project, which may be an administrator's."""
     if not event.host:
         return ""
-    return hashlib.sha224((req.target.server.project_id + event.host).encode()).hexdigest()
+    return hashlib.sha224(((event.project_id or req.target.server.project_id) + event.host).encode()).hexdigest()
 
 
 def _format_details(event: Any, req: ServerRequest) -> Any:

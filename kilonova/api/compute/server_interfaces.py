@@ -43,7 +43,7 @@ def _port_getter(name: str) -> Any:
 
 def _format_fixed_ips(interface: Interface, req: ServerRequest) -> Any:
     fixed = interface.port.get("fixed_ips") or ()
-    return [{"subnet_id": entry["subnet_id"], "ip_address": entry["ip_address"]} for entry in fixed] or None
+    return [{"subnet_id": entry["subnet_id"], "ip_address": entry["ip_address"]} for entry in fixed]
 
 
 INTERFACE = View(

@@ -25,6 +25,9 @@ from kilonova.http.views import ABSENT, Getter, Out, View, attr
 
 _WITH_PROGRESS = frozenset(("ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"))
 _ATTRIBUTES_RULE = "os_compute_api:os-extended-server-attributes"
+_SHOWN_PROPERTIES = KNOWN_PROPERTIES | {
+    "bdm_v2", "block_device_mapping", "img_block_device_mapping", "img_mappings", "mappings", "traits_required",
+}  # fmt: skip
 
 _READ = {"show": "2.1", "detail": "2.1"}
 _READ_AND_FULL = {**_READ, "update": "2.75", "rebuild": "2.75"}
@@ -61,7 +64,8 @@ def _format_image(detail: ServerDetail, req: ComputeRequest) -> Any:
     server = detail.server
     if not server.image_ref:
         return ""
-    return {"id": server.image_ref, "links": build_links(req, "images", server.image_ref)[1:]}
+    image = server.image_ref.rpartition("/")[2]  # early releases of Nova have stored the image's URL
+    return {"id": image, "links": build_links(req, "images", image)[1:]}
 
 
 def _format_image_with_properties(detail: ServerDetail, req: ComputeRequest) -> Any:
@@ -72,7 +76,7 @@ def _format_image_with_properties(detail: ServerDetail, req: ComputeRequest) -> 
 def get_image_properties(server: Server) -> dict[str, Any]:
     """Return the server's stored image properties, without unknown keys and null values."""
     stored = server.image_properties
-    return {key: value for key, value in stored.items() if key in KNOWN_PROPERTIES and value is not None}
+    return {key: value for key, value in stored.items() if key in _SHOWN_PROPERTIES and value is not None}
 
 
 def _format_flavor_link(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
@@ -164,7 +168,7 @@ def _format_instance_name(detail: ServerDetail, req: ComputeRequest) -> str:
 def _get_root_device(detail: ServerDetail, req: ComputeRequest) -> str | None:
     """Return the name of the root device; None for a server that has never had a host."""
     server = detail.server
-    return server.root_device_name if server.host or server.launched_at else None
+    return server.root_device_name if server.host or server.launched_at or server.is_imported else None
 
 
 def _get_host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
@@ -177,11 +181,18 @@ def _get_host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
 
 
 def _get_scheduler_hints(detail: ServerDetail, req: ComputeRequest) -> Any:
-    return None if detail.spec is None else detail.spec.scheduler_hints
+    if detail.spec is None:
+        return {} if detail.server.is_imported and not detail.server.deleted else None
+    hints = detail.spec.scheduler_hints
+    return {name: value for name, value in hints.items() if name != "group"} if detail.group_is_gone else hints
 
 
 def _get_pinned_zone(detail: ServerDetail, req: ComputeRequest) -> Any:
     return None if detail.spec is None else detail.spec.availability_zone
+
+
+def _get_zone(detail: ServerDetail, req: ComputeRequest) -> str:
+    return detail.host_zone or detail.server.availability_zone or ""
 
 
 def _get_zone_or_unknown(detail: ServerDetail, req: ComputeRequest) -> str:
@@ -229,7 +240,7 @@ SERVER = View(
     Out("OS-DCF:diskConfig", lambda detail, req: "AUTO" if detail.server.auto_disk_config else "MANUAL"),
     Out("progress", _get_progress, type=NUMBER, optional=True),
     Out("fault", _format_fault, type=FAULT, optional=True),
-    Out("OS-EXT-AZ:availability_zone", lambda detail, req: detail.server.availability_zone or "", at=_READ_AND_FULL),
+    Out("OS-EXT-AZ:availability_zone", _get_zone, at=_READ_AND_FULL),
     Out("config_drive", lambda detail, req: "True" if detail.server.config_drive else "", at=_READ_AND_FULL),
     Out("key_name", server_attr("key_name"), at={**_READ_AND_FULL, "rebuild": "2.54"}, type=TEXT_OR_NONE),
     Out(

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -16,7 +17,7 @@ from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Fault, Server, ServerExtra
-from kilonova.db.queries import build_requests, server_groups, servers, services
+from kilonova.db.queries import build_requests, server_groups, servers, services, zones
 from kilonova.db.queries.services import Service
 
 NO_EXTRA = ServerExtra()
@@ -28,6 +29,8 @@ class ServerDetail:
 
     security_groups: the names of each port's groups, so a name may repeat; None if no port has any.
     partial: the server's cell is unreachable.
+    host_zone: the availability zone of the host of an imported server. Nova does not keep the stored one up to date.
+    group_is_gone: the server group that an imported server has requested was deleted.
     """
 
     server: Server
@@ -40,6 +43,8 @@ class ServerDetail:
     spec: RequestSpec | None = None
     security_groups: Sequence[str] | None = None
     partial: bool = False
+    host_zone: str | None = None
+    group_is_gone: bool = False
 
     @property
     def project_id(self) -> str:
@@ -71,18 +76,7 @@ def load_detail(api: ApiContext, ctx: Context, found: FoundServer, expected: Exp
         group = server_groups.find_for_server(api.cells.api, found.server.uuid)
         groups = [group] if group else []
     detail = load_details(api, ctx, [found], expected)[0]
-    return ServerDetail(
-        detail.server,
-        detail.scheduled,
-        detail.fault,
-        detail.tags,
-        detail.extra,
-        detail.host_status,
-        groups,
-        detail.spec,
-        detail.security_groups,
-        found.partial,
-    )
+    return replace(detail, groups=groups)
 
 
 def load_details(
@@ -111,6 +105,8 @@ def load_details(
     specs = build_requests.get_specs(api.cells.api, [item.server.uuid for item in found]) if expected.spec else {}
     statuses = _load_host_statuses(api, found) if expected.host_status else {}
     groups = _load_security_groups(api, ctx, [item.server for item in found]) if expected.security_groups else {}
+    imported = [item.server for item in found if item.server.is_imported]
+    host_zones, without_group = _load_host_zones(api, imported), _find_without_group(api, imported, specs)
     return [
         ServerDetail(
             item.server,
@@ -123,9 +119,28 @@ def load_details(
             specs.get(item.server.uuid),
             groups.get(item.server.uuid),
             item.partial,
+            host_zones.get(item.server.uuid),
+            item.server.uuid in without_group,
         )
         for item in found
     ]
+
+
+def _load_host_zones(api: ApiContext, server_list: Sequence[Server]) -> dict[str, str]:
+    hosts = {server.uuid: server.host for server in server_list if server.host}
+    if len(names := set(hosts.values())) > 1:
+        by_host: Mapping[str, str | None] = zones.get_all_by_host(api.cells.api)
+    else:
+        by_host = {host: zones.get_for_host(api.cells.api, host) for host in names}
+    return {uuid: by_host.get(host) or api.settings.default_availability_zone for uuid, host in hosts.items()}
+
+
+def _find_without_group(api: ApiContext, server_list: Sequence[Server], specs: Mapping[str, RequestSpec]) -> set[str]:
+    requested = {
+        server.uuid: spec.group.uuid for server in server_list if (spec := specs.get(server.uuid)) and spec.group
+    }
+    existing = server_groups.filter_existing(api.cells.api, set(requested.values())) if requested else set()
+    return {server for server, group in requested.items() if group not in existing}
 
 
 def _load_security_groups(api: ApiContext, ctx: Context, server_list: Sequence[Server]) -> dict[str, list[str]]:

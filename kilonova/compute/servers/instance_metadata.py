@@ -91,7 +91,8 @@ def load(api: ApiContext, uuid: str) -> GuestData:
     found = lookup.find(api, service_context(overwrite=False), uuid)
     if found.cell is None:
         raise ServerNotFound(server=uuid)
-    zone = get_host_zone(api, found.server.host) or found.server.availability_zone
+    host = None if found.server.is_imported else found.server.host  # its guest has seen the stored zone so far
+    zone = get_host_zone(api, host) or found.server.availability_zone
     return GuestData(
         found.server,
         found.cell,

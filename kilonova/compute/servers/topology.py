@@ -15,6 +15,8 @@ def get_topology(api: ApiContext, found: FoundServer) -> GuestTopology | None:
     if text is not None:
         return load_guest(text)
     server = found.server
+    if server.is_imported and server.host and server.launched_at:  # its guest is older than the flavor's topology
+        return None
     try:
         extra_specs = server.flavor.get("extra_specs") or {}
         return build_guest_topology(server.vcpus, server.memory_mb, extra_specs, server.image_properties)

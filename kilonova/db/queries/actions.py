@@ -69,7 +69,7 @@ _LIST = (
 _SHOW = (
     sa.select(instance_actions)
     .where(sa.and_(_A.instance_uuid == sa.bindparam("b_uuid"), _A.request_id == sa.bindparam("b_request")))
-    .order_by(_A.id.desc())
+    .order_by(_A.created_at.desc(), _A.id.desc())
     .limit(1)
 )
 _NEWEST = (
@@ -90,7 +90,12 @@ _OLDEST_TO_KEEP = (
 _DROP_OLDER = sa.delete(instance_actions).where(
     _A.instance_uuid == sa.bindparam("b_uuid"), _A.id < sa.bindparam("b_oldest")
 )
-_EVENTS = sa.select(instance_actions_events).where(_E.action_id == sa.bindparam("b_id")).order_by(_E.id.desc())
+_EVENTS = (
+    sa.select(instance_actions_events, _A.project_id)
+    .join_from(instance_actions_events, instance_actions)
+    .where(_E.action_id == sa.bindparam("b_id"))
+    .order_by(_E.created_at.desc(), _E.id.desc())
+)
 
 
 def start(connection: Connection, server: str, action: str, ctx: Context, *, first: bool = False) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -18,6 +18,7 @@ _GROUPS = sa.select(instance_groups, _P.policy, _P.rules).join(instance_group_po
 _ONE = _GROUPS.where(_G.uuid == sa.bindparam("b_uuid"))
 _MEMBERS = sa.select(_M.instance_uuid).where(_M.group_id == sa.bindparam("b_id")).order_by(_M.id)
 _ID = sa.select(_G.id).where(_G.uuid == sa.bindparam("b_uuid"))
+_EXISTING = sa.select(_G.uuid).where(_G.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 _COUNT = (
     sa.select(sa.func.count())
     .select_from(instance_group_member.join(instance_groups, _M.group_id == _G.id))
@@ -43,6 +44,12 @@ def list_members(database: Database, group_id: int) -> list[str]:
     """Return the servers of a group, in the order in which they were added."""
     with database.read() as connection:
         return list(connection.execute(_MEMBERS, {"b_id": group_id}).scalars())
+
+
+def filter_existing(database: Database, uuids: Collection[str]) -> set[str]:
+    """Return those of the UUIDs that a group has."""
+    with database.read() as connection:
+        return set(connection.execute(_EXISTING, {"b_uuids": sorted(uuids)}).scalars())
 
 
 def find_for_server(database: Database, server: str) -> str | None:
