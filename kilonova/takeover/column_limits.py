@@ -40,7 +40,7 @@ class TextLimits:
 
     def fit(self, text: str) -> tuple[str, list[str]]:
         """Return a text as the column can store it, and a sentence for each change."""
-        changes = []
+        changes: list[str] = []
         if self.unstorable and not text.isascii() and self.unstorable.search(text):
             escaped = self.unstorable.sub(lambda match: f"U+{ord(match[0]):04X}", text)
             replaced = self.unstorable.sub("\ufffd" if self.unstorable is _BEYOND_BMP else "?", text)
@@ -84,8 +84,12 @@ def _read_mysql_limits(connection: sa.Connection) -> Iterator[tuple[str, str, Te
     for table, column, kind, characters, size, charset, collation, of_connection in connection.execute(_MYSQL_COLUMNS):
         patterns = [_UNSTORABLE.get(name, _NOT_ASCII) for name in (charset, of_connection)]
         unstorable = _NOT_ASCII if _NOT_ASCII in patterns else next(filter(None, patterns), None)
-        lengths = (None, size) if str(kind).endswith("text") else (characters, None)
-        yield table, column, TextLimits(*lengths, unstorable, collation)
+        is_text = str(kind).endswith("text")  # the others are limited in characters
+        yield (
+            table,
+            column,
+            TextLimits(None if is_text else characters, size if is_text else None, unstorable, collation),
+        )
 
 
 def fetch_sort_keys(connection: sa.Connection, limits: TextLimits, texts: Collection[str]) -> dict[str, str]:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.sql import external_database
-from kilonova.sql.connectivity import format_error
+from kilonova.sql.error_kinds import format_error
 from kilonova.sql.urls import mask_password
 from kilonova.takeover import column_limits, unique_keys
 from kilonova.takeover.column_limits import TextLimits

@@ -149,7 +149,7 @@ def _matches(request: PciRequest, row: Row) -> bool:
 
 def _to_row(node: str, held: HeldDevice) -> Row:
     device = held.device
-    facts = {name: held.tags[name] for name in ("managed", "live_migratable") if name in held.tags}
+    facts: dict[str, str] = {name: held.tags[name] for name in ("managed", "live_migratable") if name in held.tags}
     facts |= {"mac_address": device.mac} if device.mac and device.dev_type == "type-PF" else {}
     return _FREE | {
         "uuid": ids.derived_uuid(node, device.address),

@@ -8,7 +8,7 @@ import json
 import sys
 import uuid
 
-from nova import config, context, objects
+from nova import config, context, exception, objects
 from nova.db.main import api as database
 
 config.parse_args(["nova"], default_config_files=sys.argv[1:])
@@ -36,7 +36,29 @@ def store_again(cell, server):
         "ports": [vif["id"] for vif in server.get_network_info()],
         "devices": len(objects.BlockDeviceMappingList.get_by_instance_uuid(cell, server.uuid)),
         "events": sum(len(objects.InstanceActionEventList.get_by_action(cell, action.id)) for action in actions),
-        "ec2": objects.EC2InstanceMapping.get_by_uuid(cell, server.uuid).id,
+        "ec2": find_ec2_id(cell, server),
+        "flavorid": server.flavor.flavorid,
+        "zones": [server.availability_zone, spec.availability_zone],
+        "keys": [key.public_key for key in server.keypairs],
+        "tags": sorted(tag.tag for tag in server.tags),
+        "pci": [device.address for device in objects.PciDeviceList.get_by_instance_uuid(cell, server.uuid)],
+    }
+
+
+def find_ec2_id(cell, server):
+    try:
+        return objects.EC2InstanceMapping.get_by_uuid(cell, server.uuid).id
+    except exception.InstanceNotFound:
+        return None
+
+
+def read_settings(admin, user):
+    return {
+        "keys": sorted(key.name for key in objects.KeyPairList.get_by_user(admin, user)),
+        "flavors": {row.flavorid: row.extra_specs for row in objects.FlavorList.get_all(admin)},
+        "aggregates": {row.name: row.metadata for row in objects.AggregateList.get_all(admin)},
+        "groups": [row.name for row in objects.InstanceGroupList.get_all(admin)],
+        "defaults": objects.Quotas.get_default_class(admin),
     }
 
 
@@ -69,7 +91,8 @@ def main():
                 database.service_update(cell, service.id, {"version": objects.service.SERVICE_VERSION})
             if mapping.name == "cell1":
                 create_like(cell, mapping, found[0])
-    print(json.dumps({"servers": servers, "hosts": sorted(host for host, _ in hosts)}))
+                settings = read_settings(admin, found[0].user_id)
+    print(json.dumps({"servers": servers, "hosts": sorted(host for host, _ in hosts), "settings": settings}))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.temporary_databases import databases
-from tests.takeover import offline, recorded
+from tests.support.cloud import start_cloud
+from tests.takeover import offline, recorded, user_requests
 from tests.takeover.offline import CELLS, OWN_DATABASES, Kilonova, Nova
 
 RELEASES = Path(__file__).parents[2] / ".venv-nova-releases"
@@ -82,3 +83,30 @@ def test_a_release_reads_an_export_and_its_tables_are_imported(release, source, 
         kilonova.copy(nova, "--keep-placement")
         cells = {"instance_mappings.cell_uuid", "host_mappings.cell_uuid"}
         assert offline.find_differences(source.dump(), kilonova.dump()) - CHANGED_BY_SAVING == cells
+
+
+@pytest.mark.parametrize("release", ["29", "34"])
+def test_a_release_reads_what_an_export_has_converted(release, tmp_path):
+    with start_cloud(tmp_path / "cloud", config=user_requests.CONFIG) as cloud:
+        ids = user_requests.send(cloud)
+    source = user_requests.open_databases(cloud)
+    with databases("mariadb", recorded.DATABASES, "CHARACTER SET utf8mb3") as url_of:
+        nova = Nova(tmp_path / "nova.conf", url_of)
+        make_tables(release, nova)
+        placement = ("--placement", source.file, nova.file)
+        planned = source.export(nova, *placement, "--dry-run")
+        assert source.export(nova, *placement)["repairs"] == planned["repairs"]
+        read = json.loads(call(release, "python", Path(__file__).with_name("nova_objects.py"), nova.file))
+        providers = nova.sql("placement", "SELECT name FROM resource_providers WHERE name LIKE 'pool%' ORDER BY id")
+
+    odd, settings = read["servers"][ids["odd"]], read["settings"]
+    assert (odd["name"], odd["flavorid"], odd["zones"]) == ("web U+1F680", "SMALL-2", ["zone U+1F680"] * 2)
+    assert odd["tags"] == ["U+1F389", "U+1F680", "Web", "\ufffd" * 60]
+    assert odd["keys"] == [user_requests.PUBLIC_KEY]
+    for server, _, address in user_requests.list_reported_devices(source):
+        assert read["servers"][server]["pci"] == [address]
+    assert settings["keys"] == ["DEPLOY-4", "Deploy-3", "deploy", "deploy-2"]
+    assert settings["flavors"]["SMALL-2"] == {"team": "U+1F680", "Team-2": "a"}
+    assert settings["aggregates"]["Räck-2"] == {"team": "U+1F680", "Team-2": "a"}
+    assert (settings["groups"], settings["defaults"]) == (["U+1F680"], {"class_name": "default"})
+    assert providers == [("pool U+1F680",), ("Pool U+1F680-2",)]

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
+from kilonova.db.queries import way_back
 from tests.support.cloud import start_cloud
 from tests.support.compute_client import ComputeClient
 from tests.support.fake_port import serve_app
@@ -174,3 +175,17 @@ def server_without_shares(demo: ComputeClient) -> Iterator[str]:
     power(demo, f"/servers/{made['id']}", "os-stop", "SHUTOFF")
     yield f"/servers/{made['id']}"
     delete(demo, made["id"])
+
+
+def test_a_tag_that_an_export_would_change_is_refused_while_the_way_back_is_kept(
+    member, server, data, manila, monkeypatch
+):
+    attach(member, server, data, tag="data")
+    manila.shares.append(share())
+    other = manila.shares[-1]["id"]
+    with monkeypatch.context() as patch:
+        patch.setattr(way_back.WayBackCache, "get", lambda _: way_back.WayBack(way_back.KEPT))
+        for tag in ("Data", "d" * 49):
+            body = {"share": {"share_id": other, "tag": tag}}
+            assert "way back" in member.refused(400, "POST", f"{server}/shares", body)
+    assert attach(member, server, other, tag="Data")["tag"] == "Data"

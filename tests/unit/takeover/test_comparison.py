@@ -1,0 +1,101 @@
+"""Which differences `kilonova import compare` explains and accepts, and how it prints the others."""
+
+import json
+from contextlib import nullcontext
+from dataclasses import dataclass
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+from kilonova.cmd.takeover import compare, deployments, import_nova
+from kilonova.takeover import differences, records
+from kilonova.takeover.api_reader import ApiReader
+from kilonova.takeover.differences import ABSENT
+from tests.takeover.offline import Nova, run
+
+
+@dataclass
+class Reader:
+    """The APIs of a cloud whose servers have nothing but one item of metadata."""
+
+    is_copy: bool
+    servers: dict
+    version: str = ""
+    compute, metadata_url = SimpleNamespace(url=str), ""
+
+    def identify(self):
+        return "2.96", self.is_copy
+
+    def list_servers(self, *, deleted):
+        return ["gone"] if deleted else list(self.servers)
+
+    def read_collections(self):
+        return {} if self.is_copy else {"migration 1": {"migration": {"instance_uuid": "gone"}}}
+
+    def read_server(self, server):
+        return {"meta_data.json": {"meta": {f"key-{server}": self.servers.get(server)}}}
+
+
+@pytest.fixture
+def run_compare(tmp_path, monkeypatch):
+    def call(count, *options, code):
+        readers = [Reader(is_copy, {f"s{n}": is_copy for n in range(count)}) for is_copy in (False, True)]
+        monkeypatch.setattr(compare, "_create_reader", lambda *_: readers.pop(0))
+        urls = ("--nova", "a", "b", "--kilonova", "c", "d")
+        return run("import", "compare", "--config-file", file, "--into", file, *urls, *options, code=code)
+
+    file = Nova(tmp_path / "a.conf", lambda name: f"sqlite:///{tmp_path}/{name}").file
+    monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
+    monkeypatch.setattr(deployments, "open_kilonova", lambda _: nullcontext(mock.MagicMock()))
+    for owner, name in ((import_nova, "Copier"), (records, "write_fact")):
+        monkeypatch.setattr(owner, name, mock.MagicMock())
+    monkeypatch.setattr("kilonova.wiring.service_users.ServiceUsers", mock.MagicMock())
+    return call
+
+
+@pytest.mark.integration
+def test_a_difference_is_accepted_for_the_named_subjects_or_for_all(run_compare):
+    options = ("--accept", "*.meta.*", "s0", "server s1", "s9", "--accept", "typo", "-f", "json")
+    result = json.loads(run_compare(3, *options, code=1))
+    assert [row["subject"] for row in result["unexplained"]] == ["server s2"]
+    assert result["warnings"] == ["--accept *.meta.* s9 matches no difference.", "--accept typo matches no difference."]
+    assert "Warning" not in run_compare(3, "--accept", "*.meta.*", code=0)
+
+
+@pytest.mark.integration
+def test_similar_differences_are_printed_as_one_group(run_compare):
+    printed = run_compare(300, "--accept", "*", "s1*", code=1)
+    assert len(printed.splitlines()) < 20
+    assert "Unexplained differences: 189. 3 are shown" in printed
+
+
+LINK, OTHER_LINK = {"vif_id": "a"}, {"vif_id": "b"}
+DISKS = [{"bus": "pci", "address": address, "tags": [tag]} for address, tag in (("2", "a"), ("1", "b"))]
+
+
+@pytest.mark.parametrize(
+    ("field", "nova", "kilonova", "expected"),
+    [
+        ("server.server.config_drive", None, "", True),
+        ("server.server.config_drive", "1", "True", True),
+        ("server.server.config_drive", "True", "", False),
+        ("server.server.name", None, "web", False),
+        ("server.server.metadata.a", None, ABSENT, False),
+        ("events.instanceAction.events.details", "x" * 300, "x" * 255, True),
+        ("events.instanceAction.events.hostId", "a", "b", False),
+        ("network_data.json.links", [LINK], [LINK, OTHER_LINK], True),
+        ("network_data.json.links", [LINK, OTHER_LINK], [LINK], False),
+        ("network_data.json.networks.ip_address", "10.0.0.1", "10.0.0.2", False),
+        (
+            "meta_data.json.devices",
+            DISKS,
+            [row | {"bus": "none", "address": "none", "path": "/dev/vdb"} for row in DISKS],
+            True,
+        ),
+    ],
+)
+def test_only_harmless_differences_of_old_rows_are_explained(field, nova, kilonova, expected):
+    found = list(differences.compare("server", field, nova, kilonova))
+    assert found
+    assert all(map(differences.explain, found)) == expected
