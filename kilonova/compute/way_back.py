@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import image_properties
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, Unavailable
-from kilonova.core.server import ServerShare
 from kilonova.db.queries import way_back
 
 ENCRYPTION_SPEC: Final = "hw:mem_encryption_model"
@@ -40,14 +39,16 @@ def require_not_frozen(api: ApiContext, ctx: Context) -> None:
         raise ChangesFrozen
 
 
-def check_share_tag(api: ApiContext, tag: str, list_others: Callable[[], Iterable[ServerShare]]) -> None:
+def check_share_tag(api: ApiContext, tag: str, others: Iterable[str]) -> None:
     """Raise NotExportable for a tag that an export would change, so that the guest could not mount the share."""
-    if api.way_back.get().state != way_back.KEPT:
-        return
     if len(tag) > _MAX_SHARE_TAG:
-        raise NotExportable(what=f"A tag of more than {_MAX_SHARE_TAG} characters")
-    if any(other.tag != tag and other.tag.lower() == tag.lower() for other in list_others()):
-        raise NotExportable(what="A tag that differs from that of another share only in letter case")
+        what = f"A tag of more than {_MAX_SHARE_TAG} characters"
+    elif any(other.lower() == tag.lower() for other in others):
+        what = "A tag that differs from that of another share only in letter case"
+    else:
+        return
+    if api.way_back.get().state == way_back.KEPT:
+        raise NotExportable(what=what)
 
 
 def check_memory_encryption(api: ApiContext, extra_specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:

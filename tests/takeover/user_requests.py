@@ -42,7 +42,7 @@ def send(cloud):
     servers = {"odd": resources.boot_bare(member, **values)}
     for alias in ("gpu", "vf"):
         flavor = pinned_servers.flavor(cloud, alias, 1, pci_alias=f"{alias}:1")
-        servers[alias] = resources.boot_bare(member, name=alias, flavorRef=flavor)
+        servers[alias] = resources.boot_bare(member, name=alias, flavorRef=flavor, imageRef=resources.image(member))
     assert {server["status"] for server in servers.values()} == {"ACTIVE"}, servers
     resources.act(admin, servers["gpu"], "migrate", until="VERIFY_RESIZE")
     resources.act(admin, servers["gpu"], "confirmResize", status=204, until="ACTIVE")

@@ -86,9 +86,10 @@ def attach(api: ApiContext, ctx: Context, found: FoundServer, share: str, tag: s
     actions.check(api, actions.ROWS["attach-share"], server, ctx)
     _check_host(api, server, share)
     share, protocol, export = _fetch_export(api, ctx, server, share)
-    way_back.check_share_tag(api, tag or share, lambda: list_shares(api, found))
     attachment = ServerShare(ids.new_uuid(), server.uuid, share, ATTACHING, tag or share, export, protocol)
-    start_action(api, ctx, found, "attach-share", lambda connection: ShareParams(_insert_share(connection, attachment)))
+    start_action(
+        api, ctx, found, "attach-share", lambda connection: ShareParams(_insert_share(api, connection, attachment))
+    )
     return attachment
 
 
@@ -140,13 +141,15 @@ def _fetch_export(api: ApiContext, ctx: Context, server: Server, share: str) -> 
     return record["id"], record["share_proto"], best["path"]
 
 
-def _insert_share(connection: Connection, attachment: ServerShare) -> ServerShare:
-    for other in rows.read(connection, attachment.instance_uuid):
+def _insert_share(api: ApiContext, connection: Connection, attachment: ServerShare) -> ServerShare:
+    others = rows.read(connection, attachment.instance_uuid)
+    for other in others:
         if other.share_id == attachment.share_id:
             why = "it is attached already"
             raise ShareUnusable(share=attachment.share_id, server=attachment.instance_uuid, why=why)
         if other.tag == attachment.tag:
             why = f"share {other.share_id} has the tag {attachment.tag}"
             raise ShareUnusable(share=attachment.share_id, server=attachment.instance_uuid, why=why)
+    way_back.check_share_tag(api, attachment.tag, [other.tag for other in others])
     rows.insert(connection, attachment)
     return attachment
