@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from kilonova.cmd.takeover import compare, deployments, import_nova
+from kilonova.cmd.takeover import compare, copier, deployments
 from kilonova.takeover import differences, records
 from kilonova.takeover.api_reader import ApiReader
 from kilonova.takeover.differences import ABSENT
@@ -48,7 +48,7 @@ def run_compare(tmp_path, monkeypatch):
     file = Nova(tmp_path / "a.conf", lambda name: f"sqlite:///{tmp_path}/{name}").file
     monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
     monkeypatch.setattr(deployments, "open_kilonova", lambda _: nullcontext(mock.MagicMock()))
-    for owner, name in ((import_nova, "Copier"), (records, "write_fact")):
+    for owner, name in ((copier, "Copier"), (records, "write_fact")):
         monkeypatch.setattr(owner, name, mock.MagicMock())
     monkeypatch.setattr("kilonova.wiring.service_users.ServiceUsers", mock.MagicMock())
     return call
