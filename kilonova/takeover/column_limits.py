@@ -1,4 +1,4 @@
-"""What the text columns of an export's new databases can store, and which texts they take for equal."""
+"""The limits of the text columns in an export's new databases, and which texts they take for equal."""
 
 from __future__ import annotations
 

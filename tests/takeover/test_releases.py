@@ -99,6 +99,7 @@ def test_a_release_reads_what_an_export_has_converted(release, tmp_path):
         read = json.loads(call(release, "python", Path(__file__).with_name("nova_objects.py"), nova.file))
         providers = nova.sql("placement", "SELECT name FROM resource_providers WHERE name LIKE 'pool%' ORDER BY id")
 
+    assert read["servers"].keys() == set(ids.values())
     odd, settings = read["servers"][ids["odd"]], read["settings"]
     assert (odd["name"], odd["flavorid"], odd["zones"]) == ("web U+1F680", "SMALL-2", ["zone U+1F680"] * 2)
     assert odd["tags"] == ["U+1F389", "U+1F680", "Web", "\ufffd" * 60]

@@ -47,10 +47,30 @@ def send(cloud):
     resources.act(admin, servers["gpu"], "migrate", until="VERIFY_RESIZE")
     resources.act(admin, servers["gpu"], "confirmResize", status=204, until="ACTIVE")
     resources.act(member, servers["odd"], "lock", {"locked_reason": "🔒"})
+    servers |= _use_volumes_and_ports(member)
     _add_providers(admin)
     databases = open_databases(cloud)
     wait_until(lambda: len(list_reported_devices(databases)) == 2)
     return {word: server["id"] for word, server in servers.items()}
+
+
+def _use_volumes_and_ports(member):
+    image, network = resources.image(member), resources.network(member)
+    request = {
+        "server": {
+            "name": "🚀" * 255,
+            "flavorRef": "42",
+            "networks": [{"uuid": network, "tag": "🚀" * 60}],
+            "block_device_mapping_v2": [resources.root_volume(image) | {"tag": "🚀"}],
+        },
+        "os:scheduler_hints": {"mine 🚀": ["🚀", 1, None, {"a": "b"}]},
+    }
+    servers = {}
+    for word in ("attached", "shelved", "deleted"):
+        servers[word] = resources.wait_for_status(member, member.ok("POST", "/servers", request)["server"], "ACTIVE")
+    resources.act(member, servers["shelved"], "shelve", until="SHELVED_OFFLOADED")
+    resources.delete(member, servers.pop("deleted")["id"])
+    return servers
 
 
 def list_reported_devices(databases):

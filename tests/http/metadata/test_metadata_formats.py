@@ -7,6 +7,8 @@ import gzip
 
 import pytest
 
+from kilonova.core.server import EC2_ID_PREFIX
+from kilonova.db.queries import servers
 from tests.http.metadata.conftest import KEY, USER_DATA, VENDOR, Guest, MetadataCloud
 
 EC2_FIRST = [
@@ -228,3 +230,18 @@ def test_a_root_volume_that_was_made_from_an_image_is_ebs0(place: MetadataCloud,
     booted = place.guest(imageRef="", block_device_mapping_v2=[{"source_type": "blank"} | volume, root | volume])
     devices = [booted.get(f"/latest/meta-data/block-device-mapping/ebs{number}") for number in (0, 1)]
     assert devices == [b"/dev/vda", b"/dev/vdb"]
+
+
+def test_the_guest_of_an_imported_server_reads_the_zone_and_keys_that_nova_has_stored(place):
+    guest = place.guest()
+    uuid = guest.server["id"]
+    old = {
+        "system_metadata": {EC2_ID_PREFIX + uuid: "1"},
+        "availability_zone": "former",
+        "key_name": "a",
+        "key_data": KEY,
+    }
+    with next(iter(place.api.cells)).database.write() as connection:
+        servers.update(connection, uuid, old)
+    document = guest.json("/openstack/latest/meta_data.json")
+    assert (document["availability_zone"], document.keys() & {"keys", "public_keys"}) == ("former", set())

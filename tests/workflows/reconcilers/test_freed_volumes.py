@@ -3,9 +3,11 @@
 import pytest
 
 from kilonova.agent import commands
+from kilonova.bus.calls import Reconcile
 from kilonova.clients.rest import RemoteUnavailable, TransportError
+from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.findings import NO_EVIDENCE
-from kilonova.db.queries import servers
+from kilonova.db.queries import servers, way_back
 from tests.workflows.invariants import attachments, volumes
 from tests.workflows.repairs import apply_findings, pending, run_twice
 from tests.workflows.scenarios import attach, booted, volume
@@ -40,6 +42,17 @@ def test_an_operator_decides_about_a_freed_volume_if_the_agent_does_not_tell(clo
     assert [finding.reason for finding in pending(cloud, "volumes")] == [NO_EVIDENCE]
     assert apply_findings(cloud, "volumes") == 1
     assert volumes(cloud)[disk][0] == "in-use"
+
+
+def test_a_repair_that_an_operator_applies_during_a_takeover_outdates_novas_databases(cloud):
+    attach_and_free(cloud)
+    with cloud.api.cells.api.write() as connection:
+        way_back.update(connection, baseline="{}")
+    reconcile = ReconcilerLoop(cloud.api, report_only=lambda: True).handlers()["reconcile"]
+    (finding,) = reconcile(cloud.context, Reconcile("volumes")).left
+    assert way_back.get(cloud.api.cells.api).baseline
+    reconcile(cloud.context, Reconcile("volumes", apply=(finding.id,)))
+    assert way_back.get(cloud.api.cells.api).baseline is None
 
 
 def test_a_volume_that_cannot_be_checked_does_not_stop_other_repairs_but_an_outage_does(cloud, monkeypatch):
