@@ -10,7 +10,7 @@ from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
 from kilonova.compute.notifications import resources
-from kilonova.core import ids, json
+from kilonova.core import ids, json, states
 from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound, OverQuota
@@ -84,7 +84,7 @@ def _to_server_groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]
 
 
 def _exclude_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
-    """Return the subset of the given servers that are not deleted."""
+    """Return the subset of the given servers that are neither deleted nor soft-deleted."""
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
@@ -97,6 +97,9 @@ def _exclude_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
     for cell, names in in_cell.items():
         hosts = query_cell(api.cells.cell(cell), partial(servers.get_hosts, uuids=names))
         existing |= set(names if hosts is None else hosts)  # while a cell is down, all of its servers count
+        if queued := [uuid for uuid in hosts or () if mapped[uuid].queued_for_delete]:
+            found = servers.get_many(api.cells.database(cell), queued)
+            existing -= {server.uuid for server in found if server.vm_state == states.SOFT_DELETED}
     return existing
 
 

@@ -152,9 +152,15 @@ class ApiReader:
         return response.json() if response.status == 200 else {"status": response.status}
 
     def _list(self, path: str, key: str, marker: str | None) -> Iterator[Any]:
-        query = ""
-        while rows := self.compute.get(path + query, version=self.version)[key]:
-            yield from rows
+        """Yield all pages. Nova refuses a server without a mapping as a marker, so an earlier one is tried."""
+        rows, seen = self.compute.get(path, version=self.version)[key], set[str]()
+        while new := [row for row in rows if marker is None or row[marker] not in seen]:
+            yield from new
             if marker is None:
                 return
-            query = ("&" if "?" in path else "?") + urlencode({"marker": rows[-1][marker]})
+            seen |= {row[marker] for row in new}
+            for row in reversed(rows):
+                query = ("&" if "?" in path else "?") + urlencode({"marker": row[marker]})
+                if (response := self.compute.request("GET", path + query, version=self.version)).status != 400:
+                    break
+            rows = self.compute.expect(response, {})[key] if response.status != 400 else []

@@ -35,6 +35,8 @@ _OF_GUEST: Final = (
     obstacle_kinds.PORT_BINDING.name,
 )  # fmt: skip
 """The obstacles that do not block the switch on a host that is set aside."""
+_NEED_MAPPING: Final = (obstacle_kinds.RESCUE.name, obstacle_kinds.STATE.name)
+"""The obstacles whose remedies need Nova's API, which finds no server without a mapping. Kilonova's API does."""
 _OTHER_CELL: Final = "they are former copies of servers that another cell has"
 
 
@@ -119,6 +121,7 @@ class CellPass:
             server = server if server.is_deleted else self._repair(server, ports, notes)
             converted = server_import.convert(server, self._uuid, self._neighbours.neutron)
             found = [] if server.is_deleted else self._check(server, converted, notes.subject)
+            found = [row for row in found if not (row.kind in _NEED_MAPPING and notes.has(repairs.MAPPING))]
         except RowDamaged as error:
             self._report.add_damage(notes.subject, f"{error}.", dispensable=server.is_deleted)
             return None

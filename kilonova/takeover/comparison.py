@@ -9,6 +9,7 @@ import queue
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import field, replace
+from fnmatch import fnmatchcase
 from functools import partial
 from typing import Final
 
@@ -19,7 +20,7 @@ from kilonova.takeover import differences, records
 from kilonova.takeover.api_reader import ApiReader, Responses
 from kilonova.takeover.differences import ABSENT, Acceptance, Difference
 from kilonova.takeover.importer import Progress
-from kilonova.takeover.problems import TakeoverRefused
+from kilonova.takeover.problems import Report, TakeoverRefused
 
 _ROUNDS: Final = 3
 _Read = Callable[[ApiReader], Responses]
@@ -44,6 +45,16 @@ def _list_fields(found: Sequence[Difference]) -> set[tuple[str, str]]:
     return {(row.subject, row.field) for row in found}
 
 
+def _has_failed(nova: Responses, name: str) -> bool:
+    """Return whether a field is in a response that Nova could not make, or below such a folder of the EC2 metadata."""
+    failed = [
+        key
+        for key, body in nova.items()
+        if isinstance(body, dict) and body.keys() == {"status"} and body["status"] >= 500
+    ]
+    return any(name == key or name.startswith(key if key.endswith("/") else f"{key}.") for key in failed)
+
+
 class Comparison:
     """One comparison. Raises TakeoverRefused unless the readers are of Nova and of the copy, and their errors.
 
@@ -66,10 +77,11 @@ class Comparison:
         self._owners: dict[str, _Read] = {}
         self._result = Result(unused=list(dict.fromkeys(accepted)))
         self._deleted: set[str] = set()
+        self._repairs: dict[str, list[tuple[str, str]]] = {}
 
-    def run(self, api: Database, catch_up: Callable[[], object], placement_url: str) -> Result:
+    def run(self, api: Database, catch_up: Callable[[], Report], placement_url: str) -> Result:
         """Compare, and store the result and the APIs' URLs for the last pass. catch_up: runs a pass of the import."""
-        catch_up()
+        self._note_repairs(catch_up())
         existing, self._deleted = (
             {uuid for reader in self._readers for uuid in reader.list_servers(deleted=flag)} for flag in (False, True)
         )
@@ -84,7 +96,7 @@ class Comparison:
         for _ in range(_ROUNDS - 1):
             if _list_fields(found) <= _list_fields(previous):
                 break
-            catch_up()
+            self._note_repairs(catch_up())
             previous = found
             differing = {difference.subject for difference in found}
             found = self._compare_subjects(
@@ -98,6 +110,12 @@ class Comparison:
             summary = {"unexplained": len(found), "nova_urls": [nova.compute.url("/"), nova.metadata_url]}
             records.write_fact(connection, records.COMPARISON, summary | {"placement_url": placement_url})
         return self._result
+
+    def _note_repairs(self, report: Report) -> None:
+        self._repairs = {}
+        for repair in report.repairs:
+            for subject, pattern in repair.explains:
+                self._repairs.setdefault(subject, []).append((pattern, repair.what))
 
     def _compare_collections(self, *, first: bool) -> list[Difference]:
         nova, kilonova = (reader.read_collections() for reader in self._readers)
@@ -152,12 +170,17 @@ class Comparison:
         """Return why a difference is expected or accepted, or None. nova: all its responses about the subject."""
         if reason := differences.explain(difference):
             return reason
+        for subject in (difference.subject, f"{difference.subject.partition(' ')[0]} *"):
+            for pattern, what in self._repairs.get(subject, ()):
+                if fnmatchcase(difference.field, pattern):
+                    return f"Repaired: {what}"
+        if self._repairs.get(difference.subject) and _has_failed(nova, difference.field):
+            return "Nova cannot respond about a server that is repaired in the copy."
         is_missing = difference.field == "migration" and difference.kilonova is ABSENT
         if is_missing and difference.nova["instance_uuid"] in self._deleted:
             return "Early releases of Nova have kept the migrations of deleted servers."
-        has_no_host = nova.get("server", {}).get("server", {}).get("OS-EXT-SRV-ATTR:host", "") is None
-        if has_no_host and difference.field.startswith("topology."):
-            return "The server has no host. Nova shows the topology that it had, and Kilonova the one that it needs."
+        if reason := differences.explain_by_server(difference, nova):
+            return reason
         covering = [row for row in self._accepted if row.covers(difference)]
         self._result.unused = [row for row in self._result.unused if row not in covering]
         return "Accepted with --accept." if covering else None

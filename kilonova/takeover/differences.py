@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any, Final
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from kilonova.core import json, states
 from kilonova.core.data_classes import dataclass
@@ -19,9 +19,10 @@ _UNORDERED: Final = (
     "tags", "security_groups", "members", "hosts", "devices", "services", "os-extended-volumes:volumes_attached",
     "volumeAttachments", "interfaceAttachments", "flavor_access", "keypairs",
 )  # fmt: skip
+_EC2_DISKS: Final = "ec2/meta-data/block-device-mapping/"
 _MAX_SHOWN: Final = 80
-_NOT_SORTED_BY: Final = ("address", "bus", "path", "serial", "vf_trusted")
-"""Keys of a tagged device whose values may differ, so that they cannot pair the items of two lists."""
+_NOT_SORTED_BY: Final = ("address", "bus", "path", "serial", "vf_trusted", "fingerprint")
+"""Keys of a tagged device or a key pair whose values may differ, so that they cannot pair the items of two lists."""
 _CHOSEN_KEY: Final = re.compile(
     r"(\.(?:addresses|extra_specs|meta|metadata|properties|public_keys|scheduler_hints)\.).+"
 )
@@ -64,13 +65,13 @@ def compare(subject: str, field: str, nova: Any, kilonova: Any) -> Iterator[Diff
 
 
 def _get_sort_key(item: Any) -> str:
-    if isinstance(item, dict) and "bus" in item:
+    if isinstance(item, dict) and ("bus" in item or "fingerprint" in item):
         item = {key: value for key, value in item.items() if key not in _NOT_SORTED_BY}
     return str(sorted((key, _get_sort_key(value)) for key, value in item.items()) if isinstance(item, dict) else item)
 
 
 def _get_resource(link: Any) -> list[str]:
-    return urlsplit(str(link)).path.split("/")[-2:]
+    return unquote(urlsplit(str(link)).path).split("/")[-2:]
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +158,7 @@ EXPLANATIONS: Final = (
         " server.server.os-extended-volumes:volumes_attached.delete_on_termination"
         " volumes.volumeAttachments.delete_on_termination actions.instanceActions.request_id"
         " events.instanceAction.events.host meta_data.json.name meta_data.json.launch_index meta_data.json.meta.*"
-        " group.name service.forced_down",
+        " keys.keypairs.keypair.fingerprint group.name service.forced_down",
         "Nova's row has no value, for which Kilonova has the empty one of the field's type.",
         _is_filled_in,
     ),
@@ -212,6 +213,29 @@ def explain(difference: Difference) -> str | None:
         matches = any(fnmatchcase(difference.field, pattern) for pattern in row.fields.split())
         if matches and row.applies(difference.nova, difference.kilonova):
             return row.reason
+    return None
+
+
+def explain_by_server(difference: Difference, nova: Mapping[str, Any]) -> str | None:
+    """Return why a difference is expected for this server, or None. nova: all its responses about the server."""
+    server = nova.get("server", {}).get("server", {})
+    if difference.field.startswith("topology.") and server.get("OS-EXT-SRV-ATTR:host", "") is None:
+        return "The server has no host. Nova shows the topology that it had, and Kilonova the one that it needs."
+    if not difference.field.startswith(_EC2_DISKS):
+        return None
+    names = [value for key, value in nova.items() if key.startswith(_EC2_DISKS)]
+    if server.get("OS-EXT-SRV-ATTR:root_device_name", "") is None or "None" in names:
+        return "A disk has no device name, for which Nova has a placeholder."
+    theirs, ours = (
+        set(value)
+        if isinstance(value, list)
+        else set()
+        if value is ABSENT
+        else {difference.field.removeprefix(_EC2_DISKS)}
+        for value in (difference.nova, difference.kilonova)
+    )
+    if ours < theirs and theirs - ours <= {"swap", "ephemeral0"}:
+        return "Nova also names a swap or ephemeral disk that has no block device mapping."
     return None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from datetime import datetime
 from itertools import count
 from typing import Final
 
@@ -43,6 +44,7 @@ class HostExporter:
         facts = source.read(records.facts.name) if records.facts.name in source.tables else []
         kept = {row["name"].removeprefix(records.HOST_PREFIX): json.loads(row["value"]) for row in facts}
         self._kept = {node["host"]: kept[node["uuid"]] for node in self._nodes if node["uuid"] in kept}
+        self._unserved = [_parse_times(row) for row in kept.get(records.UNSERVED_NODES, ())]
         self._claimed: dict[tuple[str, str], Row] = {}
         self._reported = {node["host"]: held_devices.from_stats(json.loads(node["stats"])) for node in self._nodes}
         self._devices = {node["host"]: self._list_devices(node) for node in self._nodes}
@@ -70,6 +72,15 @@ class HostExporter:
         reported = {"stats": "{}", "metrics": "[]", "numa_topology": None, "pci_stats": None, "mapped": 1}
         self._destination.insert(
             "compute_nodes", [row | reported | {"service_id": service_ids.get(row["host"])} for row in self._nodes]
+        )
+        first = max((row["id"] for row in self._nodes), default=0) + 1
+        self._destination.insert(
+            "compute_nodes",
+            [
+                row | {"id": key, "service_id": service_ids[row["host"]]}
+                for key, row in enumerate(self._unserved, first)
+                if row["host"] in service_ids and row["host"] not in self.node_ids
+            ],
         )
         for audits in self._source.iter_pages("usage_audits"):
             self._destination.insert(
@@ -137,6 +148,10 @@ class HostExporter:
             if any(rows.get(new["address"], {}).get(name) != new[name] for name in ("vendor_id", "product_id")):
                 rows[new["address"]] = new
         return rows
+
+
+def _parse_times(row: Row) -> Row:
+    return row | {name: row[name] and datetime.fromisoformat(row[name]) for name in _UNSET}
 
 
 def _count_wildcards(request: PciRequest) -> int:

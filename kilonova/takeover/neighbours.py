@@ -1,4 +1,4 @@
-"""What Neutron, Cinder and Placement say about Nova's servers. An import repairs its copy from that."""
+"""The clients of Neutron, Cinder and Placement, with which an import repairs its copy."""
 
 from __future__ import annotations
 

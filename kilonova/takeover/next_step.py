@@ -14,6 +14,7 @@ from kilonova.takeover.problems import Report
 
 _NOVA_FILE: Final = ("--config-file", "/etc/nova/nova.conf")
 _CHECK_HOST: Final = shlex.join(("kilonova", "import", "host", *_NOVA_FILE, "--dry-run"))
+_NOVA_URLS: Final = ("--nova", "http://CONTROLLER:8774/v2.1", "http://CONTROLLER:8775")
 _MAX_NAMES: Final = 10
 
 
@@ -69,7 +70,7 @@ def _before_switch(last: dict[str, Any], comparison: dict[str, Any] | None, file
         return f"Run `{_CHECK_HOST}` on {list_names(last['unchecked'])}, and repeat the pass:", copy
     if comparison is None or comparison["unexplained"]:
         text = "Remove or accept the differences, and compare again:" if comparison else "Compare the copy with Nova:"
-        urls = ("--nova", *comparison["nova_urls"]) if comparison and comparison["nova_urls"] else ()
+        urls = ("--nova", *comparison["nova_urls"]) if comparison and comparison["nova_urls"] else _NOVA_URLS
         return text, shlex.join(("kilonova", "import", "compare", *files, *(url.rstrip("/") for url in urls)))
     leave_out = " --leave-out-damaged" if last["leftovers"] else ""
     return "Stop Nova's API, then its other services, and make the last pass:", f"{copy} --final{leave_out}"

@@ -21,7 +21,7 @@ class Kind:
 
 
 _OR_SET_ASIDE: Final = "Or name its host with --set-aside."
-_IF_DOWN: Final = "If its host is down, run `openstack server set --state active`."
+_IF_DOWN: Final = "If that fails, run `openstack server set --state active`."
 
 TASK: Final = Kind("task", "Wait until it has ended. If it is stuck, end it with `openstack server set --state error`.")
 BUILD: Final = Kind("build", "Wait until it is built, or delete it.")

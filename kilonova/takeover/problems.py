@@ -51,7 +51,7 @@ class Repair:
 
     what: a sentence that is the same for all similar repairs.
     detail: what is particular to this one, such as a volume's id.
-    explains: glob patterns of the subjects and fields of a comparison that differ because of it.
+    explains: the subjects of a comparison, each with a glob pattern of fields, that differ because of it.
     """
 
     subject: str

@@ -42,13 +42,13 @@ NODE: Final = Kind(
     f"{_SERVER}OS-EXT-SRV-ATTR:host {_SERVER}OS-EXT-SRV-ATTR:hypervisor_hostname {_SERVER}hostId",
 )
 NO_HOST: Final = Kind("A server whose host no longer exists is copied as it is. It can be evacuated or deleted.")
-TASK: Final = Kind("A task that has made no progress for a day, or whose host is set aside, is ended.", _STATE)
-MIGRATION: Final = Kind("A migration that nothing works on is ended.", "migration.status")
+TASK: Final = Kind("A task that has made no progress for a day, or that Nova cannot end, is ended.", _STATE)
+MIGRATION: Final = Kind("A migration that nothing works on is ended.", "migration.status migration.links")
 BUILD_REQUEST: Final = Kind("The build request of a server that has a cell is left out.")
 PORT_ADDED: Final = Kind("An interface that the info cache lacks is read from Neutron.", _NETWORK)
 PORT_REMOVED: Final = Kind("An interface that is repeated, or whose port Neutron does not list, is left out.", _NETWORK)
 PORT_REFRESHED: Final = Kind("An interface's outdated binding or addresses are read from Neutron.", _NETWORK)
-ATTACHMENT: Final = Kind("A volume's missing or outdated attachment is read from Cinder.", "volumes.*.attachment_id")
+ATTACHMENT: Final = Kind("A volume's missing or outdated attachment is read from Cinder.", "volumes.volumeAttachments*")
 VOLUME_REPEATED: Final = Kind("A second mapping of the same volume is left out.", _DISKS)
 VOLUME_FREED: Final = Kind("A volume that neither Cinder nor the guest has attached is left out.", _DISKS)
 VOLUME_KEPT: Final = Kind(
@@ -59,6 +59,7 @@ DISK: Final = Kind("An ephemeral disk's mapping is corrected from the domain.", 
 ALLOCATION: Final = Kind("A server without an allocation on its host gets one after `kilonova import finish`.")
 FORMER_NODE: Final = Kind("A compute node that no service reports any more is left out.", "hypervisor*")
 OTHER_NODE: Final = Kind("A compute node of another hypervisor is kept only for an export.", "hypervisor*")
+HOST_MAPPING: Final = Kind("A host that was never discovered is mapped to its cell.", "hypervisor*")
 QUOTA: Final = Kind("A quota from before Ocata is moved to the API database.")
 POLICY: Final = Kind("A server group without a policy gets soft-anti-affinity.", "group.polic* group.rules*")
 # fmt: on
@@ -75,3 +76,7 @@ class ServerRepairs:
     def add(self, kind: Kind, detail: str = "", *, seen_in: str = "") -> None:
         """Record a repair. seen_in: its subject in a comparison, unless that is the server."""
         self.found.append(kind.of(self.subject, detail, seen_in=seen_in or f"server {self.uuid}"))
+
+    def has(self, kind: Kind) -> bool:
+        """Return whether the server has a repair of a kind."""
+        return any(row.what == kind.what for row in self.found)

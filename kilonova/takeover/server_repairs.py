@@ -91,7 +91,8 @@ def _find_flavor(server: NovaServer, settings: Settings) -> FlavorSpec | None:
 def repair(server: NovaServer, settings: Settings, hosts: CellHosts, notes: ServerRepairs) -> NovaServer:
     """Repair the host, the state, the migrations and the request spec of an existing server."""
     server = _repair_host(server, hosts, notes)
-    server = _end_stuck_task(server, hosts.is_set_aside(server.instance["host"]), notes)
+    is_unreachable = notes.has(repairs.MAPPING) or hosts.is_set_aside(server.instance["host"])
+    server = _end_stuck_task(server, is_unreachable, notes)
     return _repair_request_spec(_end_migrations(server, hosts, notes), settings, notes)
 
 
@@ -107,17 +108,17 @@ def _repair_host(server: NovaServer, hosts: CellHosts, notes: ServerRepairs) -> 
     return server
 
 
-def _end_stuck_task(server: NovaServer, is_set_aside: bool, notes: ServerRepairs) -> NovaServer:
-    """End a task, a build, or a resize that has no migration to confirm."""
-    instance = server.instance
+def _end_stuck_task(server: NovaServer, is_unreachable: bool, notes: ServerRepairs) -> NovaServer:
+    """End a task, a build, or a resize that cannot be confirmed. is_unreachable: no request to Nova could end it."""
+    instance, statuses = server.instance, {row["status"] for row in server.rows["migrations"]}
     state, task = instance["vm_state"], instance["task_state"]
+    is_stuck = is_unreachable or clock.utcnow() - server.changed_at > STUCK_AFTER
     if state == states.BUILDING:
         state = states.ERROR
-    elif state == states.RESIZED and (task or all(row["status"] != "finished" for row in server.rows["migrations"])):
+    elif state == states.RESIZED and (task or is_unreachable or "finished" not in statuses):
         state = states.STOPPED if instance["power_state"] == states.SHUTDOWN else states.ACTIVE
-    if (not task and state == instance["vm_state"]) or not (
-        is_set_aside or clock.utcnow() - server.changed_at > STUCK_AFTER
-    ):
+        is_stuck = is_stuck or (not task and statuses.isdisjoint(UNDER_WAY))
+    if not is_stuck or (not task and state == instance["vm_state"]):
         return server
     notes.add(repairs.TASK, f"{task or instance['vm_state']}; its state is {state}")
     return replace(server, instance=instance | {"vm_state": state, "task_state": None})

@@ -9,6 +9,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids, json
 from kilonova.db import api_schema
+from kilonova.db.queries.hosts import COMPUTE
 from kilonova.takeover import repairs
 from kilonova.takeover.problems import Report, RowDamaged
 from kilonova.takeover.rows import Row, fit, is_current, parsing
@@ -63,6 +64,8 @@ def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report) ->
         table, rows = api_schema.metadata.tables[name], _select_unique(name, source.api.read(name), report)
         if name in _QUOTA_KEYS:
             rows += _list_legacy_quotas(source, name, rows, report)
+        elif name == "host_mappings":
+            rows += _list_missing_hosts(source, rows, report)
         elif name == "instance_group_policy":
             rows += _list_missing_policies(tables["instance_groups"], rows, report)
         tables[name] = convert_rows(table, _with_parents(table, rows, tables, report), changes.get(name), report)
@@ -103,6 +106,17 @@ def _list_missing_policies(groups: list[Row], rows: list[Row], report: Report) -
         repairs.POLICY.of(f"server group {row['uuid']}", seen_in=f"group {row['uuid']}") for row in missing
     ]
     return _number([{"group_id": group["id"], "policy": _HARMLESS_POLICY, "rules": None} for group in missing], rows)
+
+
+def _list_missing_hosts(source: NovaSource, rows: list[Row], report: Report) -> list[Row]:
+    mapped, added = {row["host"] for row in rows}, []
+    for cell in source.cells:
+        hosts = {row["host"] for row in filter(is_current, cell.database.read("services", "binary", [COMPUTE]))}
+        for node in filter(is_current, cell.database.read("compute_nodes", "host", hosts - mapped)):
+            report.repairs.append(repairs.HOST_MAPPING.of(f"host {node['host']}", seen_in=f"hypervisor {node['uuid']}"))
+            added += [] if node["host"] in mapped else [{"host": node["host"], "cell_id": cell.mapping["id"]}]
+            mapped.add(node["host"])
+    return _number(added, rows)
 
 
 def _number(added: list[Row], rows: list[Row]) -> list[Row]:

@@ -82,7 +82,8 @@ class Kilonova:
         """Run `kilonova import compare`, and return its result."""
         urls = [(f"http://controller:{a}/v2.1", f"http://controller:{b}") for a, b in (NOVA_PORTS, SPARE_PORTS)]
         files = ("--config-file", ETC / "nova.conf", "--into", self.file)
-        words = (*files, "--nova", *urls[0], "--kilonova", *urls[1], "-f", "json", *options)
+        spare = ("--kilonova", *urls[1]) if {"api", "spare-api"} & self._running else ()
+        words = (*files, "--nova", *urls[0], *spare, "-f", "json", *options)
         return json.loads(run("import", "compare", *words, code=code))
 
     def export(self, nova, *options, code=0):

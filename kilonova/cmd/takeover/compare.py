@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import argparse
 from collections import Counter
+from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import table_output
 from kilonova.cmd.support.progress import ProgressPrinter
+from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.cmd.takeover import deployments, import_nova
 from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
+    from kilonova.clients.rest import Transport
     from kilonova.takeover.api_reader import ApiReader
     from kilonova.takeover.comparison import Result
     from kilonova.takeover.differences import Difference
@@ -24,9 +28,20 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options of `kilonova import compare`."""
     import_nova.add_source_options(parser, needs_target=True)
     add = parser.add_argument
-    for name in ("Nova", "Kilonova"):
-        text = f"{name}'s Compute API, which ends with /v2.1, and its metadata API"
-        add(f"--{name.lower()}", nargs=2, required=True, metavar=("COMPUTE_URL", "METADATA_URL"), help=text)
+    urls = ("COMPUTE_URL", "METADATA_URL")
+    add(
+        "--nova",
+        nargs=2,
+        required=True,
+        metavar=urls,
+        help="Nova's Compute API, which ends with /v2.1, and its metadata API",
+    )
+    add(
+        "--kilonova",
+        nargs=2,
+        metavar=urls,
+        help="the same for Kilonova; by default this command serves the copy itself",
+    )
     text = (
         "accept the differences in the fields that match a glob pattern: of all subjects, or only of those that follow"
         " it, such as a server's id; repeatable"
@@ -38,31 +53,44 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Compare, and print the differences. Returns 1 if one is unexplained."""
+    from kilonova.cmd.takeover import copy_apis
     from kilonova.cmd.takeover.copier import Copier
+    from kilonova.db.queries import takeover
+    from kilonova.takeover import records
     from kilonova.takeover.comparison import Comparison
     from kilonova.takeover.differences import Acceptance
     from kilonova.wiring.service_users import ServiceUsers
 
     accepted = [Acceptance(field, subject) for field, *subjects in arguments.accept for subject in subjects or [None]]
     nova, ours = deployments.load(arguments.config_file), deployments.load(arguments.into)
-    readers = _create_reader(arguments.nova, ours, nova), _create_reader(arguments.kilonova, ours, ours)
-    with deployments.open_kilonova(ours) as cells:
-        comparison = Comparison(*readers, accepted, arguments.workers, ProgressPrinter())
+    with deployments.open_kilonova(ours) as cells, ExitStack() as stack:
+        if takeover.get_phase(cells.api) is None:
+            raise BadConfiguration("There is no copy to compare. Run `kilonova import nova` first.")
+        if arguments.kilonova:
+            copy = _create_reader(arguments.kilonova, ours, ours)
+        else:
+            copy = _create_reader(copy_apis.URLS, ours, ours, stack.enter_context(copy_apis.serve(ours)))
+        comparison = Comparison(
+            _create_reader(arguments.nova, ours, nova), copy, accepted, arguments.workers, ProgressPrinter()
+        )
         placement_url = ServiceUsers(ours).create_client("placement").url("/")
-        result = comparison.run(cells.api, lambda: Copier(arguments, nova, ours).copy(cells), placement_url)
+        set_aside = (records.read_fact(cells.api, records.LAST_REPORT) or {}).get("set_aside", ())
+        result = comparison.run(
+            cells.api, lambda: Copier(arguments, nova, ours, set_aside=set_aside).copy(cells), placement_url
+        )
     _print_result(result, arguments.format)
     return 1 if result.unexplained else 0
 
 
-def _create_reader(urls: list[str], ours: Any, conf: Any) -> ApiReader:
+def _create_reader(urls: Sequence[str], ours: Any, conf: Any, transports: Sequence[Transport] = ()) -> ApiReader:
     from kilonova.clients.rest import RestClient
     from kilonova.takeover.api_reader import ApiReader
     from kilonova.wiring.service_users import ServiceUsers
 
     users = ServiceUsers(ours)
-    transport = users.create_transport("keystone")
-    compute = RestClient(f"compute at {urls[0]}", urls[0], transport, users.get_tokens(), microversion="compute")
-    return ApiReader(compute, urls[1], transport, conf.neutron.metadata_proxy_shared_secret)
+    to_compute, to_metadata = transports or [users.create_transport("keystone")] * 2
+    compute = RestClient(f"compute at {urls[0]}", urls[0], to_compute, users.get_tokens(), microversion="compute")
+    return ApiReader(compute, urls[1], to_metadata, conf.neutron.metadata_proxy_shared_secret)
 
 
 def _print_result(result: Result, form: str) -> None:

@@ -60,7 +60,7 @@ def _show_status(arguments: argparse.Namespace) -> int:
 
 def _describe(cells: Cells) -> Iterator[str]:
     from kilonova.db.queries import takeover
-    from kilonova.takeover import last_pass, records
+    from kilonova.takeover import last_pass, records, way_back
 
     yield _PHASES[phase := takeover.get_phase(cells.api)]
     if phase == takeover.COPYING:
@@ -70,6 +70,8 @@ def _describe(cells: Cells) -> Iterator[str]:
         awaited = last_pass.list_awaited_hosts(cells)
         for host, adopted in sorted(last_pass.list_hosts(cells).items()):
             yield f"{host}: {'adopted' if adopted else 'not adopted' if host in awaited else 'not adopted, set aside'}"
+    if phase is not None:
+        yield way_back.describe(cells)
 
 
 def _finish(arguments: argparse.Namespace) -> int:

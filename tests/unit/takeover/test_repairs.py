@@ -118,7 +118,7 @@ def test_volumes_are_compared_with_cinder(nova, kilonova, monkeypatch, single_qu
 
 
 @pytest.mark.usefixtures("short_watch")
-def test_former_nodes_and_old_quotas_need_no_remedy_and_ironic_is_set_aside(nova, kilonova):
+def test_former_nodes_and_old_quotas_need_no_remedy_and_ironic_is_set_aside(nova, kilonova, new_nova):
     old = {"uuid": "former", "hypervisor_hostname": "old.example", "updated_at": "2017-01-01 00:00:00"}
     copy_row(nova, "nova", "compute_nodes", "host = 'sim-0001'", **old)
     nova.sql("nova", "UPDATE compute_nodes SET hypervisor_type = 'ironic' WHERE host = 'sim-0002'")
@@ -126,6 +126,7 @@ def test_former_nodes_and_old_quotas_need_no_remedy_and_ironic_is_set_aside(nova
         statement = "INSERT INTO quotas (project_id, resource, hard_limit, deleted) VALUES ('old', 'cores', :limit, 0)"
         nova.sql(database, statement, limit=limit)
     nova.sql("nova_api", "DELETE FROM instance_group_policy")
+    nova.sql("nova_api", "DELETE FROM host_mappings WHERE host = 'sim-0003'")
     assert [(row["kind"], row["subject"]) for row in kilonova.copy(nova, code=1)["obstacles"]] == [
         ("hypervisor", "host sim-0002")
     ]
@@ -139,6 +140,10 @@ def test_former_nodes_and_old_quotas_need_no_remedy_and_ironic_is_set_aside(nova
     assert kilonova.sql("cell1", servers) == nova.sql("nova", servers) != []
     assert kilonova.sql("api", "SELECT hard_limit FROM quotas WHERE project_id = 'old'") == [(3,)]
     assert kilonova.sql("api", "SELECT DISTINCT policy FROM instance_group_policy") == [("soft-anti-affinity",)]
+    assert ("sim-0003",) in kilonova.sql("api", "SELECT host FROM host_mappings")
+    kilonova.export(new_nova)
+    nodes = "SELECT uuid, host, hypervisor_type FROM compute_nodes WHERE uuid != 'former' ORDER BY host"
+    assert new_nova.sql("nova", nodes) == nova.sql("nova", nodes)
 
 
 def test_history_that_was_copied_is_not_read_again(nova, kilonova, monkeypatch):

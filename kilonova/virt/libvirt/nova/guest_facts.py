@@ -1,4 +1,4 @@
-"""What a domain of Nova says about its guest, and whether Kilonova would start the same guest from its server's rows.
+"""The devices of a domain of Nova, and whether Kilonova would start the same guest from its server's rows.
 
 An agent compares the two when it adopts its host. `kilonova import nova` does so before the switch, with the facts that
 `kilonova import host` has sent. So `find_conflicts` reads only the host's settings, and neither libvirt nor a file.
