@@ -78,3 +78,25 @@ def test_a_server_that_never_ran_is_deleted_at_once(here: RunningCloud) -> None:
     wait_for_status(here.admin, made, "ERROR")
     here.admin.ok("DELETE", f"/servers/{made}", status=204)
     server_gone(here.admin, made)
+
+
+def test_a_group_shows_a_deleted_member_only_after_it_is_restored(here: RunningCloud) -> None:
+    demo, body = here.demo, {"server_group": {"name": "near", "policy": "affinity"}}
+    group = demo.at("2.64").ok("POST", "/os-server-groups", body)["server_group"]["id"]
+    request = {
+        "name": "member",
+        "flavorRef": "42",
+        "imageRef": demo.get("/images")["images"][0]["id"],
+        "networks": "none",
+    }
+    server = demo.at("2.64").ok("POST", "/servers", {"server": request, "os:scheduler_hints": {"group": group}})[
+        "server"
+    ]["id"]
+    wait_for_status(demo, server, "ACTIVE")
+    demo.ok("DELETE", f"/servers/{server}", status=204)
+    wait_for_status(demo, server, "SOFT_DELETED")
+    assert demo.get(f"/os-server-groups/{group}")["server_group"]["members"] == []
+    act(demo, server, "restore", until="ACTIVE")
+    assert demo.get(f"/os-server-groups/{group}")["server_group"]["members"] == [server]
+    act(demo, server, "forceDelete")
+    server_gone(demo, server)

@@ -12,6 +12,8 @@ from kilonova.cmd.takeover import compare, copier, deployments
 from kilonova.takeover import differences, records
 from kilonova.takeover.api_reader import ApiReader
 from kilonova.takeover.differences import ABSENT
+from kilonova.takeover.problems import Report
+from kilonova.takeover.repairs import Kind
 from tests.takeover.offline import Nova, run
 
 
@@ -41,14 +43,14 @@ class Reader:
 def run_compare(tmp_path, monkeypatch):
     def call(count, *options, code):
         readers = [Reader(is_copy, {f"s{n}": is_copy for n in range(count)}) for is_copy in (False, True)]
-        monkeypatch.setattr(compare, "_create_reader", lambda *_: readers.pop(0))
+        monkeypatch.setattr(compare, "_create_reader", lambda urls, *_: readers[urls[0] == "c"])
         urls = ("--nova", "a", "b", "--kilonova", "c", "d")
         return run("import", "compare", "--config-file", file, "--into", file, *urls, *options, code=code)
 
     file = Nova(tmp_path / "a.conf", lambda name: f"sqlite:///{tmp_path}/{name}").file
     monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
     monkeypatch.setattr(deployments, "open_kilonova", lambda _: nullcontext(mock.MagicMock()))
-    for owner, name in ((copier, "Copier"), (records, "write_fact")):
+    for owner, name in ((copier, "Copier"), (records, "write_fact"), (records, "read_fact")):
         monkeypatch.setattr(owner, name, mock.MagicMock())
     monkeypatch.setattr("kilonova.wiring.service_users.ServiceUsers", mock.MagicMock())
     return call
@@ -68,6 +70,31 @@ def test_similar_differences_are_printed_as_one_group(run_compare):
     printed = run_compare(300, "--accept", "*", "s1*", code=1)
     assert len(printed.splitlines()) < 20
     assert "Unexplained differences: 189. 3 are shown" in printed
+
+
+@pytest.mark.integration
+def test_a_repair_explains_only_its_own_fields_of_its_own_server(run_compare):
+    copier.Copier().copy.return_value = Report(
+        repairs=[
+            Kind("The keys differ.", "*.meta.*").of("", seen_in="server s0"),
+            Kind("The name differs.", "*.name").of("", seen_in="server s1"),
+        ]
+    )
+    result = json.loads(run_compare(3, "-f", "json", code=1))
+    assert [row["subject"] for row in result["unexplained"]] == ["server s1", "server s2"]
+    assert "Repaired: The keys differ." in [row["reason"] for row in result["explained"]]
+
+
+def test_a_list_goes_on_after_a_server_that_nova_refuses_as_a_marker():
+    def request(_method, path, **_):
+        marker = path.partition("marker=")[2]
+        rows = [{"id": name} for name in "abcdef" if name > marker][:3]
+        return SimpleNamespace(status=400 if marker in ("c", "f") else 200, body={"servers": rows})
+
+    compute = SimpleNamespace(
+        request=request, get=lambda path, **_: request("GET", path).body, expect=lambda response, _: response.body
+    )
+    assert "".join(ApiReader(compute, "", None, "").list_servers(deleted=False)) == "abcdef"
 
 
 LINK, OTHER_LINK = {"vif_id": "a"}, {"vif_id": "b"}

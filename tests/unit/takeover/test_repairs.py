@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from kilonova.takeover import repairs
+from kilonova.takeover import hardware, repairs
 from tests.takeover import recorded
 
 pytestmark = pytest.mark.slow
@@ -170,3 +170,15 @@ def test_history_that_was_copied_is_not_read_again(nova, kilonova, monkeypatch):
     kilonova.copy(nova, "--rewrite")
     assert set(list_states().values()) == {"DONE"}
     assert kilonova.sql("cell1", "SELECT id FROM instance_actions WHERE message = 'unread'")
+
+
+def test_a_pci_request_from_before_stein_belongs_to_a_port_or_is_left_out():
+    def request(key, network=None, alias=None):
+        return hardware.pci_request_from_nova(
+            {"request_id": key, "count": 1, "spec": [{"physical_network": network}], "alias_name": alias}
+        )
+
+    vifs = [{"id": name, "vnic_type": "direct", "profile": {"physical_network": name}} for name in ("a", "b")]
+    requests = [request("1", "b"), request("2", alias="gpu"), request("3", "a"), request("4", "a")]
+    assigned = hardware.assign_ports(requests, [*vifs, {"id": "plain"}])
+    assert [(row.id, row.requester) for row in assigned] == [("1", "b"), ("2", None), ("3", "a")]

@@ -7,10 +7,10 @@ from kilonova.bus.calls import Reconcile
 from kilonova.clients.rest import RemoteUnavailable, TransportError
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.findings import NO_EVIDENCE
-from kilonova.db.queries import servers, way_back
+from kilonova.db.queries import block_devices, servers, way_back
 from tests.workflows.invariants import attachments, volumes
 from tests.workflows.repairs import apply_findings, pending, run_twice
-from tests.workflows.scenarios import attach, booted, volume
+from tests.workflows.scenarios import attach, booted, request_action, volume
 
 pytestmark = pytest.mark.slow
 
@@ -73,3 +73,18 @@ def test_a_volume_that_cannot_be_checked_does_not_stop_other_repairs_but_an_outa
     error.__cause__ = TransportError("connection refused")
     with pytest.raises(RemoteUnavailable):
         cloud.rounds.run("volumes")
+
+
+def test_a_guest_starts_with_the_stored_connection_of_an_attachment_from_before_queens(cloud, monkeypatch):
+    (uuid,), show = booted(cloud), cloud.api.volumes.show_attachment
+    attach(cloud, uuid, volume(cloud))
+    cloud.run()
+    database = next(iter(cloud.api.cells)).database
+    host, stored = servers.get(database, uuid).host, block_devices.list_for_server(database, uuid)
+    disks = cloud.driver.spec(host, uuid).disks
+    monkeypatch.setattr(cloud.api.volumes, "show_attachment", lambda *key: show(*key) | {"connection_info": None})
+    for action in ("stop", "start"):
+        request_action(cloud, uuid, action)
+        cloud.run()
+    assert servers.get(database, uuid).vm_state == "active"
+    assert (cloud.driver.spec(host, uuid).disks, block_devices.list_for_server(database, uuid)) == (disks, stored)
