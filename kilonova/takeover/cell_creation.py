@@ -87,6 +87,13 @@ def plan(source: NovaSource, registered: Sequence[Any], ours: ConfiguredUrls, th
     return planned
 
 
+def is_due(source: NovaSource, api: Database, ours: ConfiguredUrls, theirs: ConfiguredUrls) -> bool:
+    """Return whether `create` would add a cell or its tables. Raises what that does."""
+    registered = cell_mappings.list_all(api)
+    addresses = (ours.show_database_url(row.database_connection) for row in registered)
+    return bool(plan(source, registered, ours, theirs)) or not all(map(has_tables, addresses))
+
+
 def create(source: NovaSource, api: Database, ours: ConfiguredUrls, theirs: ConfiguredUrls) -> list[NewCell]:
     """Register the missing cells before the first pass, and return them. Each cell gets the tables that it lacks.
 

@@ -22,7 +22,6 @@ from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
 from kilonova.db import schema_sync
-from kilonova.db.queries import cell_mappings
 from kilonova.operate.placement import importer as placement_importer
 from kilonova.operate.settings_check import review_files
 from kilonova.placement.store import db_sync
@@ -89,9 +88,7 @@ class Copier:
             try:
                 if self.arguments.into and cell_creation.has_tables(deployments.get_api_url(self.ours)):
                     cells = stack.enter_context(deployments.open_kilonova(self.ours))
-                    if target.check_api(cells.api):
-                        cell_creation.plan(opened, cell_mappings.list_all(cells.api), *self._configured)
-                    else:
+                    if not (target.check_api(cells.api) and cell_creation.is_due(opened, cells.api, *self._configured)):
                         found = target.check(opened, cells, *self._configured)
                 elif self.arguments.into:
                     cell_creation.plan(opened, (), *self._configured)

@@ -119,7 +119,8 @@ def test_a_database_of_placement_gets_no_tables_of_a_cell(kilonova, tmp_path):
 def test_databases_that_are_in_use_are_not_overwritten(nova, kilonova):
     kilonova.copy(nova)
     kilonova.sql("api", "DELETE FROM takeover")
-    assert "which an import would delete" in run(*kilonova.list_import_words(nova), code=1)
+    for options in (["--dry-run"], []):
+        assert "which an import would delete" in run(*kilonova.list_import_words(nova, *options), code=1)
 
 
 def test_kilonova_may_not_share_a_virtual_host_with_nova(nova, kilonova):

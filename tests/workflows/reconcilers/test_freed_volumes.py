@@ -83,7 +83,7 @@ def test_a_guest_starts_with_the_stored_connection_of_an_attachment_from_before_
     host, stored = servers.get(database, uuid).host, block_devices.list_for_server(database, uuid)
     disks = cloud.driver.spec(host, uuid).disks
     monkeypatch.setattr(cloud.api.volumes, "show_attachment", lambda *key: show(*key) | {"connection_info": None})
-    for action in ("stop", "start"):
+    for action in ("os-stop", "os-start"):
         request_action(cloud, uuid, action)
         cloud.run()
     assert servers.get(database, uuid).vm_state == "active"
