@@ -23,7 +23,6 @@ CELLS = {"cell0": "nova_cell0", "cell1": "nova", "cell2": "nova_cell2"}
 OWN_DATABASES = ("api", *CELLS, "placement_copy")
 _COMMON = """[DEFAULT]
 report_interval = 1
-sqlite_synchronous = off
 transport_url = rabbit://127.0.0.1:9/{vhost}
 [keystone_authtoken]
 auth_type = password
