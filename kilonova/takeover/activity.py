@@ -55,7 +55,7 @@ class ActivityWatch:
         for number, url in enumerate(self._urls):
             with external_database.open_snapshot(url) as connection:
                 names = set(sa.inspect(connection).get_table_names()) & {*_WATCHED, *_HEARTBEATS}
-                tables = snapshot.reflect(connection, names)
+                tables = snapshot.describe_columns(connection, names)
                 for name, table in tables.items():
                     found = _read_marks(connection, name, table, tables.get("instances"))
                     marks |= {(number, label): mark for label, mark in found.items()}

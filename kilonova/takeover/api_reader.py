@@ -31,6 +31,7 @@ _COLLECTIONS: Final = {
     "migration": ("/os-migrations", "migrations", "uuid"),
 }
 """Lists with their keys in the response, and the field that is the marker of the next page."""
+_MARKER_REFUSED: Final = (400, 500)
 _DETAILED_ACTIONS: Final = 3
 _OPENSTACK_VERSION: Final = "2020-10-14"  # the newest of Nova 29
 
@@ -161,6 +162,7 @@ class ApiReader:
             seen |= {row[marker] for row in new}
             for row in reversed(rows):
                 query = ("&" if "?" in path else "?") + urlencode({"marker": row[marker]})
-                if (response := self.compute.request("GET", path + query, version=self.version)).status != 400:
+                response = self.compute.request("GET", path + query, version=self.version)
+                if response.status not in _MARKER_REFUSED:
+                    rows = self.compute.expect(response, {})[key]
                     break
-            rows = self.compute.expect(response, {})[key] if response.status != 400 else []

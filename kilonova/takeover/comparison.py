@@ -47,11 +47,7 @@ def _list_fields(found: Sequence[Difference]) -> set[tuple[str, str]]:
 
 def _has_failed(nova: Responses, name: str) -> bool:
     """Return whether a field is in a response that Nova could not make, or below such a folder of the EC2 metadata."""
-    failed = [
-        key
-        for key, body in nova.items()
-        if isinstance(body, dict) and body.keys() == {"status"} and body["status"] >= 500
-    ]
+    failed = [key for key, body in nova.items() if body == {"status": 500} and key != "server"]
     return any(name == key or name.startswith(key if key.endswith("/") else f"{key}.") for key in failed)
 
 
@@ -174,8 +170,8 @@ class Comparison:
             for pattern, what in self._repairs.get(subject, ()):
                 if fnmatchcase(difference.field, pattern):
                     return f"Repaired: {what}"
-        if self._repairs.get(difference.subject) and _has_failed(nova, difference.field):
-            return "Nova cannot respond about a server that is repaired in the copy."
+        if _has_failed(nova, difference.field):
+            return "Nova fails to make this response for the server, with the status 500."
         is_missing = difference.field == "migration" and difference.kilonova is ABSENT
         if is_missing and difference.nova["instance_uuid"] in self._deleted:
             return "Early releases of Nova have kept the migrations of deleted servers."

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
-from kilonova.core import json, states
+from kilonova.core import clock, json, states
 from kilonova.core.data_classes import dataclass
 
 ABSENT: Final = "(absent)"
@@ -20,6 +20,7 @@ _UNORDERED: Final = (
     "volumeAttachments", "interfaceAttachments", "flavor_access", "keypairs",
 )  # fmt: skip
 _EC2_DISKS: Final = "ec2/meta-data/block-device-mapping/"
+_CLOCK_SKEW: Final = 300  # seconds
 _MAX_SHOWN: Final = 80
 _NOT_SORTED_BY: Final = ("address", "bus", "path", "serial", "vf_trusted", "fingerprint")
 """Keys of a tagged device or a key pair whose values may differ, so that they cannot pair the items of two lists."""
@@ -221,6 +222,9 @@ def explain_by_server(difference: Difference, nova: Mapping[str, Any]) -> str | 
     server = nova.get("server", {}).get("server", {})
     if difference.field.startswith("topology.") and server.get("OS-EXT-SRV-ATTR:host", "") is None:
         return "The server has no host. Nova shows the topology that it had, and Kilonova the one that it needs."
+    if difference.field == "server.server.updated" and difference.kilonova == server["created"]:
+        is_present = str(difference.nova) >= str(clock.iso_z(clock.after(-_CLOCK_SKEW)))
+        return "The server was never updated, for which Nova shows the present time." if is_present else None
     if not difference.field.startswith(_EC2_DISKS):
         return None
     names = [value for key, value in nova.items() if key.startswith(_EC2_DISKS)]

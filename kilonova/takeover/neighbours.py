@@ -23,7 +23,7 @@ class CinderCache:
     """
 
     def __init__(self, client: Volumes | None) -> None:
-        self._client, self._queries = client, 0
+        self._client, self._queries, self._sees_others = client, 0, False
         self._all: dict[str, set[tuple[str, str]]] | None = None
 
     def list_attachments(self, server: str) -> Collection[tuple[str, str]] | None:
@@ -49,12 +49,16 @@ class CinderCache:
         return self._all.get(server, ())
 
     def find_attachments(self, volume: str, server: str, host: str | None) -> list[str] | None:
-        """Return the ids of a volume's attachments to a server now, the best first; None if Cinder lacks the volume."""
+        """Return the ids of a volume's attachments to a server now, the best first.
+
+        Returns None if Cinder shows neither the volume nor any attachment, as for a user without the role admin.
+        """
         assert self._client is not None
         try:
             shown = self._client.show(None, volume)["attachments"]
         except VolumeNotFound:
-            return None
+            self._sees_others = self._sees_others or any(self._client.iter_attachment_pages(None, all_tenants=True))
+            return [] if self._sees_others else None
         attached = [row for row in shown if row["server_id"] == server]
         attached.sort(key=lambda row: (row.get("host_name") == host, row.get("attached_at") or ""), reverse=True)
         listed = self._client.list_attachments(None, all_tenants=True, volume_id=volume, instance_id=server)

@@ -34,7 +34,9 @@ def find_common(rows: Mapping[str, list[Row]]) -> Iterator[Obstacle]:
     """Yield what blocks both directions. rows: those of an existing server in a cell of Kilonova, by table."""
     (instance,) = rows["instances"]
     subject, task = describe_server(instance), instance["task_state"]
-    if instance["vm_state"] in _STATES and (not task or instance["vm_state"] == states.BUILDING):
+    if instance["vm_state"] == states.BUILDING and instance["host"]:
+        yield kinds.TASK.of(subject, "It is being built.")
+    elif instance["vm_state"] in _STATES and (not task or instance["vm_state"] == states.BUILDING):
         kind, problem = _STATES[instance["vm_state"]]
         yield kind.of(subject, problem)
     elif task:

@@ -22,7 +22,7 @@ class Kind:
 
 
 _SERVER: Final = "server.server."
-_STATE: Final = f"{_SERVER}status {_SERVER}OS-EXT-STS:*_state {_SERVER}progress {_SERVER}fault"
+_STATE: Final = f"{_SERVER}status {_SERVER}OS-EXT-STS:*_state {_SERVER}progress {_SERVER}fault {_SERVER}addresses*"
 _NETWORK: Final = (
     f"{_SERVER}addresses* {_SERVER}security_groups* network_data.json* meta_data.json.devices* ec2/meta-data/*-ipv4"
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -17,6 +17,7 @@ from kilonova.takeover.problems import REPAIR, TakeoverRefused
 from kilonova.takeover.rows import Row
 
 PAGE_SIZE: Final = 500
+_Describe = Callable[[sa.Connection, Collection[str]], Mapping[str, sa.Table]]
 
 
 @dataclass(frozen=True)
@@ -74,11 +75,11 @@ class Snapshot:
 def open_nova(url: str, *, is_api: bool) -> Iterator[Snapshot]:
     """Open a database of Nova. Raises TakeoverRefused for an unsupported release, and the errors of `open_snapshot`."""
     with external_database.open_snapshot(url) as connection:
-        yield describe_nova(connection, is_api=is_api)
+        yield describe_nova(connection, is_api=is_api, describe=describe_columns)
 
 
-def describe_nova(connection: sa.Connection, *, is_api: bool) -> Snapshot:
-    """Read the revision and the tables of a database of Nova. Raises TakeoverRefused."""
+def describe_nova(connection: sa.Connection, *, is_api: bool, describe: _Describe | None = None) -> Snapshot:
+    """Read the revision and the tables of a database of Nova, by default with `reflect`. Raises TakeoverRefused."""
     names = set(sa.inspect(connection).get_table_names())
     revision = (
         connection.scalar(sa.text("SELECT version_num FROM alembic_version")) if "alembic_version" in names else None
@@ -86,7 +87,7 @@ def describe_nova(connection: sa.Connection, *, is_api: bool) -> Snapshot:
     name = mask_password(connection.engine.url)
     releases.require_supported(name, revision, is_api=is_api, has_legacy_version="migrate_version" in names)
     known = known_tables.API_COLUMNS if is_api else {*known_tables.CELL_COLUMNS, *known_tables.LEGACY_QUOTAS}
-    return Snapshot(connection, reflect(connection, known), revision or "")
+    return Snapshot(connection, (describe or reflect)(connection, known), revision or "")
 
 
 def reflect(connection: sa.Connection, names: Collection[str]) -> Mapping[str, sa.Table]:
@@ -95,4 +96,16 @@ def reflect(connection: sa.Connection, names: Collection[str]) -> Mapping[str, s
     with warnings.catch_warnings(), external_database.translate_errors(connection.engine.url):
         warnings.simplefilter("ignore", sa.exc.SAWarning)  # about indexes, which do not matter
         metadata.reflect(connection, only=sorted(names), resolve_fks=False)
+    return metadata.tables
+
+
+def describe_columns(connection: sa.Connection, names: Collection[str]) -> Mapping[str, sa.Table]:
+    """Return what `reflect` does, but only with columns and primary keys, which is several times as fast."""
+    metadata, inspector = sa.MetaData(), sa.inspect(connection)
+    with warnings.catch_warnings(), external_database.translate_errors(connection.engine.url):
+        warnings.simplefilter("ignore", sa.exc.SAWarning)
+        for name in sorted(names):
+            columns = (sa.Column(row["name"], row["type"]) for row in inspector.get_columns(name))
+            key = sa.PrimaryKeyConstraint(*inspector.get_pk_constraint(name)["constrained_columns"])
+            sa.Table(name, metadata, *columns, key)
     return metadata.tables
