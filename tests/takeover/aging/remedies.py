@@ -1,0 +1,107 @@
+"""Follows the remedies of an import's obstacles as an operator does: with Nova's API, Neutron's, or an option."""
+
+import re
+from pathlib import Path
+
+from kilonova.takeover.obstacle_kinds import KINDS
+
+MANUAL = Path(__file__).parents[3] / "docs/deploy/migrating-from-nova.md"
+_UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+def _find_uuid(text):
+    found = _UUID.search(text)
+    assert found, "it names nothing to apply the remedy to"
+    return found[0]
+
+
+class Operator:
+    """nova: has `reset_state`, `unrescue`, `confirm_resize`, `delete`, `bind_port` and `set_image_property`.
+
+    options: those that the remedies ask for in each pass.
+    final_options: those for the last pass alone.
+    """
+
+    def __init__(self, cloud, nova):
+        self.cloud, self.nova, self.options, self.final_options = cloud, nova, [], []
+
+    def follow(self, obstacle):
+        """Follow a remedy. Raises AssertionError if it is not listed, or none that the oddities should need."""
+        kind = obstacle["kind"]
+        assert kind in KINDS, "its kind is unknown"
+        assert kind in _REMEDIES, "no oddity should need this remedy"
+        words, follow = _REMEDIES[kind]
+        assert words in obstacle["remedy"], f"its remedy lacks {words!r}"
+        follow(self, obstacle)
+        assert f"`{kind}`" in MANUAL.read_text(), "the manual does not list its kind"
+
+    def find_server(self, obstacle):
+        return self.cloud.find_server(_find_uuid(obstacle["subject"]))
+
+
+def _end_task(operator, obstacle):
+    operator.nova.reset_state(operator.find_server(obstacle), "error")
+
+
+def _reset_state(operator, obstacle):
+    server = operator.find_server(obstacle)
+    operator.nova.reset_state(server, "active" if server.host else "error")
+
+
+def _unrescue(operator, obstacle):
+    server = operator.find_server(obstacle)
+    operator.nova.unrescue(server)
+    server.expect(vm_state="active")
+
+
+def _confirm(operator, obstacle):
+    server = operator.find_server(obstacle)
+    operator.nova.confirm_resize(server)
+    server.expect(vm_state="active")
+
+
+def _delete_build(operator, obstacle):
+    """Only a server without a host may be lost."""
+    uuid = _find_uuid(obstacle["subject"])
+    for server in operator.cloud.servers:
+        if server.uuid == uuid:
+            assert not server.host, "its remedy destroys a guest"
+            server.expected = {}
+    operator.nova.delete(uuid)
+
+
+def _bind_port(operator, obstacle):
+    server = operator.find_server(obstacle)
+    assert server.has_unbound_port, "Neutron has bound the port"
+    operator.nova.bind_port(_find_uuid(obstacle["problem"]), server.host)
+
+
+def _change_property(operator, obstacle):
+    server = operator.find_server(obstacle)
+    assert server.supported_property, "the server has nothing that Kilonova lacks"
+    name, value = server.supported_property
+    assert name in obstacle["problem"], f"it does not name {name}"
+    operator.nova.set_image_property(server, name, value)
+
+
+def _set_aside(operator, obstacle):
+    host = re.search(r"host (\S+)", obstacle["subject"])[1]
+    operator.options += ["--set-aside", host]
+
+
+def _leave_out(operator, _obstacle):
+    operator.final_options = ["--leave-out-damaged"]
+
+
+_REMEDIES = {
+    "task": ("`openstack server set --state error`", _end_task),
+    "state": ("`openstack server set --state active`, or `--state error` if it has no guest", _reset_state),
+    "rescue": ("Unrescue it", _unrescue),
+    "resize": ("Confirm or revert", _confirm),
+    "build": ("delete it", _delete_build),
+    "port_binding": ("`openstack port set --host HOST PORT`", _bind_port),
+    "hardware": ("`nova-manage image_property set`", _change_property),
+    "hypervisor": ("--set-aside", _set_aside),
+    "leftover": ("--leave-out-damaged", _leave_out),
+}
+"""By kind: the words of the remedy that the function follows."""
