@@ -2,6 +2,7 @@
 
 import json
 
+from kilonova.core import states
 from kilonova.db.queries.migrations import UNDER_WAY
 
 _COLUMNS = (
@@ -25,6 +26,7 @@ def describe(copy, uuid):
         "deleted": bool(row["deleted"]),
         "is_mapped": any(one["cell_uuid"] for one in copy["api"].select("instance_mappings", **key)),
         "has_node": bool(cell.select("compute_nodes", uuid=row["compute_id"], host=row["host"])),
+        "has_known_state": row["vm_state"] in states.STATUS,
         "is_locked": bool(row["locked_by"]),
         "config_drive": bool(row["config_drive"]),
         "flavor_name": json.loads(row["flavor"]).get("name"),

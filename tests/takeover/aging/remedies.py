@@ -45,7 +45,9 @@ def _end_task(operator, obstacle):
 
 def _reset_state(operator, obstacle):
     server = operator.find_server(obstacle)
-    operator.nova.reset_state(server, "active" if server.host else "error")
+    state = "active" if server.host else "error"
+    operator.nova.reset_state(server, state)
+    server.expect(vm_state=state)
 
 
 def _unrescue(operator, obstacle):

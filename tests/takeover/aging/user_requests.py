@@ -88,7 +88,9 @@ def pause(session, server, random):
 
 def resize(session, server, random):
     session.act(server.uuid, "resize", {"flavorRef": "3"}, "VERIFY_RESIZE")
-    session.act(server.uuid, random.choice(("confirmResize", "revertResize")), None, "ACTIVE")
+    session.call("POST", f"/servers/{server.uuid}/action", {random.choice(("confirmResize", "revertResize")): None})
+    wait_long(lambda: session.show(server.uuid)["status"] != "VERIFY_RESIZE", seconds=90)  # a confirmation has no task
+    session.becomes(server.uuid, "ACTIVE")
 
 
 def live_migrate(session, server, _random):
@@ -166,6 +168,7 @@ class Users:
             created = pool.submit(self._send, create, self._member, None, Random(random.random()))
             faults = [*pool.map(lambda job: self._operate(*job), jobs), created.result()]
         listed = self._admin.call("GET", "/servers/detail?all_tenants=1")["servers"]
+        listed = [row for row in listed if row["OS-SRV-USG:launched_at"]]
         stable = [row for row in listed if row["status"] in ("ACTIVE", "SHUTOFF", "PAUSED")]
         for _ in range(_SMALL_REQUESTS):
             request, server = random.choice(_OF_DATA), random.choice(sorted(stable, key=lambda row: row["created"]))

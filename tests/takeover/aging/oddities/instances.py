@@ -115,6 +115,8 @@ def columns_of_removed_features(server):
 def state_set_by_sql(server):
     """An operator has written the status in place of the state."""
     server.set(vm_state="shutoff")
+    server.expect(has_known_state=True)
+    del server.expected["vm_state"]
 
 
 @of_server("state", is_active)
@@ -126,6 +128,7 @@ def active_without_power_state(server):
 def active_without_launch_time(server):
     """A build has failed late, and an administrator has reset the state."""
     server.set(launched_at=None)
+    server.operable = False  # Nova also refuses most requests
 
 
 @of_server()

@@ -65,6 +65,7 @@ def stuck_scheduling(server):
 @of_server("state", is_active)
 def stuck_building_without_task(server):
     _stick(server, None, vm_state="building", launched_at=None)
+    server.operable = False  # Nova also refuses most requests
 
 
 @of_server("state", is_active)
