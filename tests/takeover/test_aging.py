@@ -122,4 +122,4 @@ def test_an_old_cloud_is_imported_compared_used_and_given_back(seed, names, depl
         run.check_copy(kilonova.databases)
     use_kilonova(run, kilonova, users)
     give_back(run, kilonova, new_nova)
-    assert not run.faults, run.describe()
+    run.require_no_faults()

@@ -62,14 +62,18 @@ def _confirm(operator, obstacle):
     server.expect(vm_state="active")
 
 
-def _delete_build(operator, obstacle):
-    """Only a server without a host may be lost."""
+def _end_build(operator, obstacle):
+    """Only a server without a host may be lost. A build request has no server."""
     uuid = _find_uuid(obstacle["subject"])
-    for server in operator.cloud.servers:
-        if server.uuid == uuid:
-            assert not server.host, "its remedy destroys a guest"
-            server.expected = {}
+    server = next((server for server in operator.cloud.servers if server.uuid == uuid), None)
+    if server and "`openstack server set --state error`" in obstacle["remedy"]:
+        operator.nova.reset_state(server, "error")
+        return
+    assert "delete it" in obstacle["remedy"], "it has no remedy for a build that never ends"
+    assert not (server and server.host), "its remedy destroys a guest"
     operator.nova.delete(uuid)
+    if server:
+        server.expected.clear()
 
 
 def _bind_port(operator, obstacle):
@@ -100,7 +104,7 @@ _REMEDIES = {
     "state": ("`openstack server set --state active`, or `--state error` if it has no guest", _reset_state),
     "rescue": ("Unrescue it", _unrescue),
     "resize": ("Confirm or revert", _confirm),
-    "build": ("delete it", _delete_build),
+    "build": ("Wait until it is built", _end_build),
     "port_binding": ("`openstack port set --host HOST PORT`", _bind_port),
     "hardware": ("`nova-manage image_property set`", _change_property),
     "hypervisor": ("--set-aside", _set_aside),

@@ -61,6 +61,10 @@ class SeedRun:
         lines = [f"{subject}: {' '.join(of_subject)}" for subject, of_subject in sorted(names.items())]
         return "\n".join([*(f"FAULT {fault}" for fault in self.faults), *(f"AGED {line}" for line in lines)])
 
+    def require_no_faults(self):
+        if self.faults:
+            raise AssertionError(self.describe())
+
     def copy(self):
         """Run passes, and follow each remedy once, until nothing blocks the switch."""
         followed = []

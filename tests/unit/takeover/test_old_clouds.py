@@ -40,7 +40,7 @@ def test_an_old_cloud_is_imported_and_given_back(seed, nova, kilonova, new_nova,
     with run.stage("export"):
         words = ("export", "nova", "--config-file", kilonova.file, "--into", new_nova.file, *new_nova.cell_options)
         run.check_export(*run_offline(nova, *words, "--placement", kilonova.file, new_nova.file))
-    assert not run.faults, run.describe()
+    run.require_no_faults()
 
 
 def test_every_oddity_is_imported_as_it_expects(templates, kilonova):
