@@ -58,7 +58,12 @@ def _unrescue(operator, obstacle):
 
 def _confirm(operator, obstacle):
     server = operator.find_server(obstacle)
-    operator.nova.confirm_resize(server)
+    try:
+        operator.nova.confirm_resize(server)
+    except AssertionError:
+        if "If that fails, run `openstack server set --state active`" not in obstacle["remedy"]:
+            raise
+        operator.nova.reset_state(server, "active")
     server.expect(vm_state="active")
 
 

@@ -6,7 +6,7 @@ from random import Random
 from tests.openstack.access import ETC, User, wait_long
 from tests.takeover.aging.real_kilonova import URLS
 
-_TEXTS = ("web 🚀", "🚀" * 60, "ü" * 255, "x" * 255, "Grüße", "a\u200bb", "'; --", "日本語")
+_TEXTS = ("web 🚀", "🚀" * 60, "ü" * 255, "x" * 255, "Grüße", "cafe\u0301", "'; --", "日本語")
 _SIMILAR = (("deploy", "Deploy", "DEPLOY"), ("role", "Role", "ROLE"))
 _SIMILAR_TAGS = (("a", "A", "á"), ("🚀", "🎉"), ("straße", "strase", "Straße"), ("b", "b "))
 _DEVICE_TAG = "🚀"
