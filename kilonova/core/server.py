@@ -16,6 +16,10 @@ DISK_POOL: Final = "disk_pool"
 """The key of `system_metadata` that names the storage pool with the server's local disks, if they are in one."""
 EC2_ID_PREFIX: Final = "ec2_id_"
 """Followed by the UUID of a server from Nova or of its image, a key of `system_metadata` with its number in EC2 ids."""
+SET_ASIDE: Final = "kilonova_set_aside"
+"""The key of `system_metadata` that names a host which could not adopt the server's guest from Nova."""
+TPM_SECRET: Final = "vtpm_secret_uuid"
+"""The key of `system_metadata` with the id of the TPM's passphrase in the key manager. Only Nova reads it."""
 OWNER_USER_NAME: Final = "owner_user_name"
 OWNER_PROJECT_NAME: Final = "owner_project_name"
 
@@ -104,6 +108,11 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
         """
         return STRICT_HARDWARE in self.system_metadata
 
+    @property
+    def is_set_aside(self) -> bool:
+        """Whether its host could not adopt its guest from Nova."""
+        return self.host is not None and self.system_metadata.get(SET_ASIDE) == self.host
+
 
 def normalize_vifs(vifs: Iterable[dict[str, Any]]) -> None:
     """Add the keys that earlier releases did not store to vifs that have just been read.
@@ -134,6 +143,7 @@ class BlockDevice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """One row of the table `block_device_mapping`: the source and destination of a disk.
 
     volume_size: in GiB; of swap in MiB, as in Nova.
+    file_name: the name that Nova has given to an ephemeral disk, if Kilonova would choose another one.
     """
 
     uuid: str
@@ -154,6 +164,7 @@ class BlockDevice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     tag: str | None = None
     attachment_id: str | None = None
     connection_info: str | None = None
+    file_name: str | None = None
 
 
 class ServerShare(msgspec.Struct, frozen=True):

@@ -12,6 +12,7 @@ from kilonova.db.cell_schema.metadata import metadata
 from kilonova.db.cell_schema.migrations import migrations
 from kilonova.db.cell_schema.move_batches import move_batches
 from kilonova.db.cell_schema.servers import instance_addresses, instance_extra, instances, tags
+from kilonova.db.cell_schema.set_aside_guests import set_aside_guests
 from kilonova.db.cell_schema.shares import share_mapping
 from kilonova.db.cell_schema.usage_audits import usage_audits
 from kilonova.db.cell_schema.volume_usages import volume_usages
@@ -37,6 +38,7 @@ __all__ = [
     "migrations",
     "move_batches",
     "services",
+    "set_aside_guests",
     "share_mapping",
     "tags",
     "usage_audits",

@@ -30,6 +30,7 @@ block_device_mapping = sa.Table(
     sa.Column("attachment_id", Uuid),
     sa.Column("connection_info", LongText),
     *timestamps(),
+    sa.Column("file_name", sa.String(32)),
 )
 
 console_auth_tokens = sa.Table(

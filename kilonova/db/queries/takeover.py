@@ -1,14 +1,15 @@
-"""Queries of the phase of a takeover from Nova."""
+"""Queries of the phase of a takeover from Nova, and of the guests that are set aside."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 import sqlalchemy as sa
 
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.db.api_schema import host_mappings, takeover
-from kilonova.db.cell_schema import compute_nodes
+from kilonova.db.cell_schema import compute_nodes, set_aside_guests
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -27,6 +28,12 @@ _ANY_HOST = sa.select(host_mappings.c.host).limit(1)
 _NODE = sa.select(compute_nodes.c.host, compute_nodes.c.hypervisor_hostname).where(
     compute_nodes.c.uuid == sa.bindparam("b_uuid")
 )
+_G = set_aside_guests.c
+_SET_ASIDE = sa.select(_G.host, _G.instance_uuid, _G.reason).order_by(_G.host, _G.instance_uuid)
+_SET_ASIDE_ON_HOST = _SET_ASIDE.where(_G.host == sa.bindparam("b_host"))
+_REASON = sa.select(_G.reason).where(_G.host == sa.bindparam("b_host"), _G.instance_uuid == sa.bindparam("b_uuid"))
+_DELETE_SET_ASIDE = set_aside_guests.delete().where(_G.host == sa.bindparam("b_host"))
+_INSERT_SET_ASIDE = set_aside_guests.insert()
 
 
 class OnlyCopy(Unavailable):
@@ -88,3 +95,25 @@ def require_not_copy(api: Database) -> None:
     """Raise OnlyCopy or GivenBack if a service that changes anything must not start."""
     if is_copy(api):
         raise OnlyCopy
+
+
+def list_set_aside(cell: Database) -> list[tuple[str, str, str]]:
+    """Return the host, the UUID and the reason with its remedy of each guest that an agent could not adopt."""
+    with cell.read() as connection:
+        return [(host, uuid, reason) for host, uuid, reason in connection.execute(_SET_ASIDE)]
+
+
+def find_set_aside(cell: Database, host: str, uuid: str) -> str | None:
+    """Return why a host could not adopt a guest, with the remedy."""
+    with cell.read() as connection:
+        reason: str | None = connection.execute(_REASON, {"b_host": host, "b_uuid": uuid}).scalar()
+    return reason
+
+
+def replace_set_aside(connection: Connection, host: str, reasons: Mapping[str, str]) -> set[str]:
+    """Store the guests that a host has set aside, given by UUID, and return those that it had set aside before."""
+    before = {row.instance_uuid for row in connection.execute(_SET_ASIDE_ON_HOST, {"b_host": host})}
+    connection.execute(_DELETE_SET_ASIDE, {"b_host": host})
+    if rows := [{"host": host, "instance_uuid": uuid, "reason": reason} for uuid, reason in reasons.items()]:
+        connection.execute(_INSERT_SET_ASIDE, rows)
+    return before
