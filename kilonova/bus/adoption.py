@@ -12,11 +12,15 @@ class AdoptHost(msgspec.Struct, frozen=True):
     """A host with the UUID of its compute node.
 
     guests: for each of its domains, the hardware that Nova has chosen, as `virt.guest_specs.Choices` describes it.
+    set_aside: the result of the adoption: why each remaining guest was not adopted, with the remedy.
+    share_address: the address from which it mounts shares.
     """
 
     host: str
     node_uuid: str
     guests: dict[str, dict[str, str]] = {}
+    set_aside: dict[str, str] | None = None
+    share_address: str | None = None
 
 
 class Adoption(msgspec.Struct, frozen=True):
@@ -26,12 +30,14 @@ class Adoption(msgspec.Struct, frozen=True):
     finished: the operator has finished the takeover.
     guests: the specs of those requested guests whose servers are on the host.
     other_host: the host that has the compute node, if that is not the requested one.
+    failures: why a requested guest has no spec, although its server is on the host.
     """
 
     node: str | None = None
     finished: bool = False
     guests: tuple[GuestSpec, ...] = ()
     other_host: str | None = None
+    failures: dict[str, str] = {}
 
 
 adopt_host = Call("adopt_host", "conductor", AdoptHost, Adoption, kind="call", timeout="heartbeat")

@@ -39,6 +39,7 @@ FEATURES: Final = (
     AgentFeature(
         OLDEST_AGENT_RELEASE, "migrations", ("guest_unpack", "guest_offer"), ("resize", "migrate", "os-migrateLive")
     ),
+    AgentFeature("0.3.0", "ephemeral disks that Nova has named", ("Disk.file_name",)),
 )
 
 OPTIONAL: Final = {
@@ -46,6 +47,10 @@ OPTIONAL: Final = {
     "AgentHeartbeat.names": "Without it, the conductor compares the number of hosts.",
     "Guest.volumes": "Without it, only an operator attaches a volume again that the volume service has freed.",
     "ListGuests.volumes_of": "Without it, the reply lacks `Guest.volumes`.",
+    "AdoptHost.set_aside": "Without it, only the agent refuses the requests for such a guest.",
+    "AdoptHost.share_address": "An agent without it adopts no guest with shares.",
+    "Adoption.failures": "An agent without it refuses its host if a guest has no spec.",
+    "Disk.file_name": "Conductors do not read it in the messages of agents. In commands it is a feature.",
 }
 """The parts without which agents and conductors work correctly, each with the reason."""
 

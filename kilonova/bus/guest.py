@@ -32,6 +32,7 @@ class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
     format: for a blank disk, "swap" or a file system.
     connection: the volume service's connection_info.
     device_type: one of `core.image_properties.DEVICE_TYPES`, such as "cdrom".
+    file_name: the name of an ephemeral disk in its back end, if Nova has chosen it.
     """
 
     source: str = "volume"
@@ -45,6 +46,7 @@ class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
     tag: str | None = None
     format: str | None = None
     device_type: str | None = None
+    file_name: str | None = None
 
     @property
     def connection_type(self) -> str:

@@ -46,6 +46,8 @@ class Shares(Protocol):
 
     def allow(self, share: str, access_type: str, access_to: str) -> Doc: ...
 
+    def adopt(self, rule: Doc) -> None: ...
+
     def deny(self, share: str, rule: Doc) -> bool: ...
 
 
@@ -99,6 +101,12 @@ class HttpShares:
             **_LOCKED,
         }
         return dict(self._post_action(share, {"allow_access": rule})["access"])
+
+    def adopt(self, rule: Doc) -> None:
+        """Mark an access rule that Nova has created, so that `deny` deletes it."""
+        if not is_created_by_compute(rule):
+            path = f"/v2/share-access-rules/{quote_segment(rule['id'])}/metadata"
+            self._rest.call("PUT", path, json={"metadata": _OWNER_METADATA}, headers=_HEADERS)
 
     def deny(self, share: str, rule: Doc) -> bool:
         """Start deleting a share's access rule.

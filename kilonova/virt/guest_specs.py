@@ -36,8 +36,8 @@ class Choices(Protocol):
     def choices(self, host: str, server: str) -> Mapping[str, str]:
         """Return the choices that the guest's spec does not state, as keys of its server's system metadata.
 
-        A key `image_NAME` becomes an image property of later specs, and `disk_pool` their field of that name. Raises
-        GuestNotFound.
+        A key `image_NAME` becomes an image property of later specs, and `disk_pool` their field of that name.
+        `vtpm_secret_uuid` is kept for an export to Nova. Raises GuestNotFound.
         """
         ...
 

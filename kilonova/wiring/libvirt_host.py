@@ -99,10 +99,14 @@ def adopt_if_due(conf: Any, directory: Path) -> None:
         if adoption.is_due(host, is_first_start=not (directory / _STATE_FILE).exists()):
             with closing(open_bus(conf)) as bus:
                 bus.connect()
-                adoption.adopt(host, directory, lambda request: bus.call(adopt_host, request))
+                adoption.adopt(host, directory, partial(bus.call, adopt_host), _get_share_address(conf))
             if AdoptedHost.find(directory):  # nova-compute may have changed the host's provider in Placement
                 with closing(AgentState(directory)) as state:
                     state.delete_fingerprints("provider", [host.name])
+
+
+def _get_share_address(conf: Any) -> str | None:
+    return conf.my_shared_fs_storage_ip or conf.my_block_storage_ip or None
 
 
 def _delete_agent_state(directory: Path) -> None:

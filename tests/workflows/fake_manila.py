@@ -71,6 +71,10 @@ class Manila:
         if (method, path) == ("POST", ["shares"]):
             self.shares.append(share(body["share"]["share_proto"], project_id=caller.project))
             return 200, {"share": self.shares[-1]}
+        if method == "PUT" and path[::2] == ["share-access-rules", "metadata"]:
+            rule = self.rules[path[1]]
+            rule["metadata"] = (rule.get("metadata") or {}) | body["metadata"]
+            return 200, {"metadata": rule["metadata"]}
         wanted = parse_qs(query).get("share_id", path[1:2])[0]
         found = next((one for one in self.shares if one["id"] == wanted.lower()), None)
         if found is None or not (caller.admin or found["project_id"] == caller.project):

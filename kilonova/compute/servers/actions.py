@@ -12,6 +12,7 @@ from typing import Final
 from kilonova.bus import agent_features
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import set_aside
 from kilonova.compute.servers.guest_features import (
     ACCELERATOR_PORTS,
     ACCELERATORS,
@@ -271,9 +272,10 @@ def get_overridden_workflows(row: Action) -> Collection[str] | None:
 def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
     """Raise an error unless the server action `row` is allowed on the server now.
 
-    Raises, in the Compute API's order of precedence: FeatureUnsupported, ServerLocked, ServerHasNoHost, HostDown,
-    WrongState, NeverActive, AgentTooOld.
+    Raises, in the Compute API's order of precedence: ServerSetAside, FeatureUnsupported, ServerLocked,
+    ServerHasNoHost, HostDown, WrongState, NeverActive, AgentTooOld.
     """
+    set_aside.check(api, row.name, server, ctx)
     for feature in row.refuses:
         if feature.used_by(api, server):
             raise feature.error(action=row.action, server=server.uuid, feature=feature.name)

@@ -1,6 +1,7 @@
 """Read-only queries for the reconcilers: servers, workflows and build requests that may be stuck or orphaned.
 
-A server is idle here if it has no task_state and no unfinished workflow. The reconcilers decide on repairs.
+A server is idle here if it has no task_state and no unfinished workflow, and its guest is not set aside. The
+reconcilers decide on repairs.
 """
 
 from __future__ import annotations
@@ -20,11 +21,19 @@ from kilonova.sql.connection import Connection
 _CHUNK = 500
 _I, _W = cell_schema.instances.c, cell_schema.workflows.c
 _HAS_WORKFLOW = sa.exists().where(_W.subject == _I.uuid, _W.state.in_((*LIVE, HELD)))
+_G = cell_schema.set_aside_guests.c
+_IS_SET_ASIDE = sa.exists().where(_G.instance_uuid == _I.uuid, sa.or_(_G.host == _I.host, _I.deleted == sa.true()))
+_IS_ATTENDED = sa.or_(_HAS_WORKFLOW, _IS_SET_ASIDE)
 _SERVER_STATES = sa.select(
-    _I.uuid, _I.host, _I.deleted, _I.vm_state, _HAS_WORKFLOW.label("attended"), _I.deleted_at
+    _I.uuid, _I.host, _I.deleted, _I.vm_state, _IS_ATTENDED.label("attended"), _I.deleted_at
 ).where(_I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 # An expression in place of the column, so that SQLite does not begin with all servers that have no task_state.
-_IDLE = (_I.deleted == sa.false(), sa.func.coalesce(_I.task_state, "") == "", sa.not_(_HAS_WORKFLOW))
+_IDLE = (
+    _I.deleted == sa.false(),
+    sa.func.coalesce(_I.task_state, "") == "",
+    sa.not_(_HAS_WORKFLOW),
+    sa.not_(_IS_SET_ASIDE),
+)
 _IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.compute_id)
 _ON_HOSTS = sa.select(*_IDLE_COLUMNS).where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), *_IDLE)
 _INTERFACES_ON_HOSTS = _ON_HOSTS.with_only_columns(_I.uuid, _I.host, _I.network_info)
@@ -111,7 +120,7 @@ _BOOTS = sa.select(_A.params).where(_A.name == "boot", _A.state.in_((*LIVE, HELD
 
 
 class ServerStateRow(NamedTuple):
-    """The state of a server in its cell. attended: it has an unfinished workflow."""
+    """The state of a server in its cell. attended: it has an unfinished workflow, or its guest is set aside."""
 
     uuid: str
     host: str | None

@@ -14,10 +14,11 @@ from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.conf.database_urls import build_opener
 from kilonova.core import liveness
 from kilonova.core.data_classes import dataclass
-from kilonova.db.queries import api_transport_url, hosts, services
+from kilonova.db.queries import api_transport_url, hosts, services, takeover
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor import databases
-from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
+from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report
+from kilonova.operate.placement.status import Result
 from kilonova.sql.database_clock import read_database_time
 from kilonova.sql.engine import Database
 
@@ -57,6 +58,7 @@ def check(report: Report, closing: ExitStack, conf: Any) -> RegionInfo:
             info.databases.append(database)
             fix = "Start `kilonova agent` there, with the cell's [DEFAULT] transport_url"
             report.check(f"agents of {name}", fix, partial(_check_agents, conf, api, database, info))
+            _check_set_aside(report, database)
     return info
 
 
@@ -105,3 +107,13 @@ def _check_agents(conf: Any, api: Database, cell: Database, info: RegionInfo) ->
     if down := sorted({service.host for service in enabled} - set(up)):
         raise (CheckWarning if up else CheckFailed)(f"These hosts are down: {format_names(down)}.")
     return f"{len(up)} of {len(compute_services)} hosts are up and enabled"
+
+
+def _check_set_aside(report: Report, cell: Database) -> None:
+    by_host: dict[str, list[str]] = {}
+    for host, guest, _ in takeover.list_set_aside(cell):
+        by_host.setdefault(host, []).append(guest)
+    for host, guests in by_host.items():
+        text = f"These guests of Nova are set aside, and cannot be operated: {format_names(guests)}."
+        fix = "Follow the remedies in `kilonova import status`, and restart the host's agent"
+        report.add(Finding(f"guests of {host}", Result.WARNING, text, fix))

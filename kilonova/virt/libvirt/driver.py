@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.concurrency import threads
@@ -33,6 +33,7 @@ from kilonova.virt.libvirt.host.events import Watcher
 from kilonova.virt.libvirt.host.guest_calls import GuestCalls
 from kilonova.virt.libvirt.host.health import HostProbes
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.set_aside import GuestSetAside
 from kilonova.virt.libvirt.migration import cold, live, live_monitor
 from kilonova.virt.libvirt.storage import (
     disk_backends,
@@ -53,6 +54,8 @@ _HOST_QUERIES: Final = (
     inventory.list_guests,
 )  # fmt: skip
 """The queries that the agent makes for all guests or under its locks, and that must therefore not hang."""
+_CLEANUPS: Final[Mapping[object, object]] = {lifecycle.remove: None, cold.discard: None, live.withdraw: True}
+"""The calls that undo a move, with their results. A host with a leftover of the server has refused that move."""
 
 
 def _wrap_call(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
@@ -89,6 +92,8 @@ def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         hypervisor, server = driver.hypervisor(host), _get_server_id(args)
+        if function in _CLEANUPS and (aside := hypervisor.set_aside.get(server)) and not aside.has_server:
+            return cast("T", _CLEANUPS[function])
         with _calling(driver, hypervisor, server), _refreshing(hypervisor, server), keys.pruning(hypervisor, server):
             if hypervisor.adopted:
                 hypervisor.adopted.make_permanent()
@@ -99,6 +104,8 @@ def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[
 
 @contextmanager
 def _calling(driver: LibvirtDriver, host: Hypervisor, server: str, query: str | None = None) -> Iterator[None]:
+    if server in host.set_aside:
+        raise GuestSetAside(server=server)
     with errors.translate(server), driver._calls[host.name].admit(server, query), host.connection.lease():
         yield
 
@@ -125,7 +132,7 @@ class LibvirtDriver:
     """The libvirt implementation of the `virt.driver` protocols, for one or more hosts.
 
     The constructor raises HypervisorUnreachable unless all hosts respond, and NovaDomainsFound if a host has guests of
-    Nova.
+    Nova that are not set aside.
     """
 
     name = "libvirt"

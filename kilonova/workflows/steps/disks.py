@@ -174,6 +174,7 @@ def to_disk(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Di
         tag=device.tag,
         format=device.guest_format,
         device_type=device.device_type,
+        file_name=device.file_name,
     )
 
 

@@ -123,6 +123,17 @@ def test_a_rule_that_was_created_without_a_service_token_is_found_and_deleted(cl
     await_removal(service, share)
 
 
+@covers(HttpShares, "adopt")
+def test_a_locked_rule_of_nova_is_deleted_once_it_is_adopted(cloud, service, share, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("kilonova.clients.shares._OWNER_METADATA", {})
+        service.allow(share, *HOST)
+    assert not service.deny(share, active(service, share))
+    service.adopt(active(service, share))
+    assert service.deny(share, active(service, share))
+    await_removal(service, share)
+
+
 def test_a_users_rule_is_found_and_not_deleted(cloud, service, share):
     body = {"allow_access": {"access_type": "ip", "access_to": HOST[1]}}
     assert send(cloud, cloud.member, "POST", f"/shares/{share}/action", body).status == 200

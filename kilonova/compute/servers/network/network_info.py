@@ -95,7 +95,8 @@ def _can_detach(server: Server) -> bool:
 
     If not, the interface disappears from the guest at its next start.
     """
-    return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
+    has_guest = bool(server.host) and not server.is_set_aside
+    return has_guest and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 
 def _fetch_current_vifs(api: ApiContext, server: Server) -> list[Vif]:

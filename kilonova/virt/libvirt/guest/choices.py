@@ -6,9 +6,9 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
-from kilonova.core.server import DISK_POOL
+from kilonova.core.server import DISK_POOL, TPM_SECRET
 from kilonova.virt.libvirt.domain_xml import machine, properties
-from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest import domains, tpm_encryption
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 _TABLET: Final = "devices/input[@type='tablet'][@bus='usb']"
@@ -30,6 +30,8 @@ def get_choices(host: Hypervisor, server: str) -> dict[str, str]:
     } | {row.names: row.get_value(spec) for row in _DEFAULTED}
     stated = spec.image.properties
     choices = {f"image_{name}": value for name, value in chosen.items() if value and not stated.get(name)}
+    if key := tpm_encryption.get_key_id(host, spec):
+        choices[TPM_SECRET] = key
     pool = host.get_directory(server).pool or ""
     return choices | ({DISK_POOL: pool} if pool != spec.disk_pool else {})
 

@@ -41,6 +41,11 @@ def refresh(host: Hypervisor, domain: Domain) -> None:
         _set_mounts(xml, mounts)
         _set_functions(host, spec, xml)
 
+    update_definitions(host, domain, update)
+
+
+def update_definitions(host: Hypervisor, domain: Domain, update: Callable[[ET.Element], None]) -> None:
+    """Change the definition of an inactive domain, and the XML with which it resumes if it is suspended."""
     if (definition := _change(_read_definition(domain), update)) is not None:
         host.connection.get().defineXML(definition)
     if domain.hasManagedSaveImage():

@@ -73,7 +73,7 @@ def _prune(host: Hypervisor, server: str) -> None:
 
 def _is_needed(host: Hypervisor, server: str, purpose: str) -> bool:
     """Return whether a guest may need a secret. During a hard reboot or a resize, only its directory shows that."""
-    if host.list_inactive_versions(server):
+    if server in host.set_aside or host.list_inactive_versions(server):
         return True
     if (domain := domains.find(host, server)) is None:
         return host.get_directory(server).owner == host.name

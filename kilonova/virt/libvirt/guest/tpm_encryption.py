@@ -15,7 +15,7 @@ import logging
 import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -45,11 +45,16 @@ class _Key(msgspec.Struct, frozen=True):
     secret: its id in the key manager.
     of_service: whether the service user owns it.
     version: the version of the guest's directory when the secret was created.
+    for_nova: its libvirt secret is defined as nova-compute needs it, with `secret` as its UUID.
     """
 
     secret: str
     of_service: bool
     version: str | None
+    for_nova: bool = False
+
+    def get_libvirt_uuid(self, server: str) -> str:
+        return self.secret if self.for_nova else guest_secrets.get_uuid(server, guest_secrets.TPM)
 
 
 def get_security(spec: GuestSpec) -> str:
@@ -59,7 +64,28 @@ def get_security(spec: GuestSpec) -> str:
 
 def get_secret_uuid(host: Hypervisor, spec: GuestSpec) -> str | None:
     """Return the UUID of the libvirt secret of a guest's TPM; None unless it has an encrypted TPM."""
-    return guest_secrets.get_uuid(spec.uuid, guest_secrets.TPM) if _find_used_key(host, spec) else None
+    return key.get_libvirt_uuid(spec.uuid) if (key := _find_used_key(host, spec)) else None
+
+
+def get_key_id(host: Hypervisor, spec: GuestSpec) -> str | None:
+    """Return the id of the passphrase in the key manager; None unless the guest has an encrypted TPM."""
+    return key.secret if (key := _find_used_key(host, spec)) else None
+
+
+def adopt(host: Hypervisor, spec: GuestSpec, secret: str) -> None:
+    """Record the key of a TPM that nova-compute has created. secret: its id, in the key manager and in libvirt."""
+    _write_key(host.get_directory(spec.uuid), _Key(secret, get_security(spec) == "deployment", None, for_nova=True))
+    guest_secrets.adopt(host, spec.uuid, guest_secrets.TPM)
+
+
+def convert_for_nova(host: Hypervisor, spec: GuestSpec) -> None:
+    """Define the libvirt secret of an inactive guest as nova-compute needs it. The caller changes the domain."""
+    if (key := _find_used_key(host, spec)) is not None and not key.for_nova:
+        converted = msgspec.structs.replace(key, for_nova=True)
+        if _is_kept(host, spec, key):
+            secret = host.connection.get().secretLookupByUUIDString(key.get_libvirt_uuid(spec.uuid))
+            _define_secret(host.connection.get(), spec, converted, secret.value())
+        _write_key(host.get_directory(spec.uuid), converted)
 
 
 def prepare(host: Hypervisor, spec: GuestSpec) -> None:
@@ -74,8 +100,8 @@ def prepare(host: Hypervisor, spec: GuestSpec) -> None:
     if (key := _read_key(directory)) is not None:
         if key.of_service != (security == "deployment"):
             raise GuestAborted(reason=f"{_SECURITY} cannot change to or from deployment.")
-        if security == "host" and not guest_secrets.exists(host, spec.uuid, guest_secrets.TPM):
-            _define_secret(host, spec, _read_passphrase(host, key))
+        if security == "host" and not _is_kept(host, spec, key):
+            _define_secret(host.connection.get(), spec, key, _read_passphrase(host, key))
     elif directory.tpm.exists() or (host.tpm_path / spec.uuid).exists():
         if required:
             raise GuestAborted(reason=f"The server's TPM is not encrypted, so it cannot get {_SECURITY}.")
@@ -85,7 +111,7 @@ def prepare(host: Hypervisor, spec: GuestSpec) -> None:
 
 def check(host: Hypervisor, spec: GuestSpec) -> None:
     """Raise GuestAborted or GuestFailed if the guest's TPM could not be unlocked."""
-    if (key := _find_used_key(host, spec)) and not _is_kept(host, spec):
+    if (key := _find_used_key(host, spec)) and not _is_kept(host, spec, key):
         _read_passphrase(host, key)
 
 
@@ -93,10 +119,10 @@ def check(host: Hypervisor, spec: GuestSpec) -> None:
 def unlocked(host: Hypervisor, spec: GuestSpec) -> Iterator[None]:
     """Give libvirt the passphrase of the guest's TPM for the block, or for good with the policy `host`."""
     key = _find_used_key(host, spec)
-    if key is None or _is_kept(host, spec):
+    if key is None or _is_kept(host, spec, key):
         yield
         return
-    _define_secret(host, spec, _read_passphrase(host, key))
+    _define_secret(host.connection.get(), spec, key, _read_passphrase(host, key))
     try:
         yield
     finally:
@@ -106,17 +132,17 @@ def unlocked(host: Hypervisor, spec: GuestSpec) -> Iterator[None]:
 
 def check_migratable(host: Hypervisor, spec: GuestSpec) -> None:
     """Raise CannotMigrate if the guest has an encrypted TPM whose passphrase the host does not have."""
-    if _find_used_key(host, spec) and not _is_kept(host, spec):
+    if (key := _find_used_key(host, spec)) and not _is_kept(host, spec, key):
         raise CannotMigrate(reason=f"the guest's TPM is encrypted, and its {_SECURITY} is not host")
 
 
 def send_secret(host: Hypervisor, spec: GuestSpec, uri: str) -> None:
     """Copy the passphrase of a migrating guest's TPM to the libvirt at `uri`, past the journal and the message bus."""
-    if secret := get_secret_uuid(host, spec):
-        passphrase = host.connection.get().secretLookupByUUIDString(secret).value()
+    if key := _find_used_key(host, spec):
+        passphrase = host.connection.get().secretLookupByUUIDString(key.get_libvirt_uuid(spec.uuid)).value()
         try:
             with closing(open_uri(uri)) as peer:
-                guest_secrets.define(peer, spec.uuid, guest_secrets.TPM, passphrase, ephemeral=False, private=False)
+                _define_secret(peer, spec, key, passphrase)
         except libvirt.libvirtError as error:
             LOG.warning("The key of the TPM of guest %s was not sent to %s: %s", spec.uuid, uri, error)
             raise CannotMigrate(reason="the destination's libvirt does not take the key of the guest's TPM") from error
@@ -153,10 +179,14 @@ def _create_key(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) ->
     with guest_secrets.use_key_manager(host, _CANNOT_CREATE) as keys:
         token = None if security == "deployment" else _get_owner_token(spec)
         secret = keys.store(f"vTPM secret for instance {spec.uuid}", passphrase, token)
-    with files.create_atomically(directory.path / TPM_KEY) as partial:
-        partial.write_bytes(msgspec.json.encode(_Key(secret, token is None, directory.version)))
+    _write_key(directory, key := _Key(secret, token is None, directory.version, for_nova=host.adopted is not None))
     if security == "host":
-        _define_secret(host, spec, passphrase)
+        _define_secret(host.connection.get(), spec, key, passphrase)
+
+
+def _write_key(directory: GuestDirectory, key: _Key) -> None:
+    with files.create_atomically(directory.path / TPM_KEY) as partial:
+        partial.write_bytes(msgspec.json.encode(key))
 
 
 def _get_owner_token(spec: GuestSpec) -> str:
@@ -179,8 +209,10 @@ def _find_used_key(host: Hypervisor, spec: GuestSpec) -> _Key | None:
     return _read_key(host.get_directory(spec.uuid)) if TPM_VERSION.get_value(spec) else None
 
 
-def _is_kept(host: Hypervisor, spec: GuestSpec) -> bool:
-    return get_security(spec) == "host" and guest_secrets.exists(host, spec.uuid, guest_secrets.TPM)
+def _is_kept(host: Hypervisor, spec: GuestSpec, key: _Key) -> bool:
+    if get_security(spec) != "host":
+        return False
+    return guest_secrets.find_uuid(host, spec.uuid, guest_secrets.TPM) == key.get_libvirt_uuid(spec.uuid)
 
 
 def _read_passphrase(host: Hypervisor, key: _Key) -> bytes:
@@ -188,8 +220,8 @@ def _read_passphrase(host: Hypervisor, key: _Key) -> bytes:
         return keys.read_own(key.secret) if key.of_service else keys.read(key.secret)
 
 
-def _define_secret(host: Hypervisor, spec: GuestSpec, passphrase: bytes) -> None:
-    transient = get_security(spec) != "host"
+def _define_secret(connection: Any, spec: GuestSpec, key: _Key, passphrase: bytes) -> None:
+    transient, for_nova = get_security(spec) != "host", key.secret if key.for_nova else None
     guest_secrets.define(
-        host.connection.get(), spec.uuid, guest_secrets.TPM, passphrase, ephemeral=transient, private=transient
+        connection, spec.uuid, guest_secrets.TPM, passphrase, ephemeral=transient, private=transient, for_nova=for_nova
     )

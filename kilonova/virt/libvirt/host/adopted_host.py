@@ -7,6 +7,7 @@ It is locked out while the agent runs, and permanently from the first change of 
 from __future__ import annotations
 
 import threading
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +16,7 @@ import msgspec
 from kilonova.conf.load import ConfigError
 from kilonova.disk_images import files
 from kilonova.virt.libvirt.host import compute_id
+from kilonova.virt.libvirt.host.set_aside import SetAsideGuest
 
 _FILE: Final = "adopted_from_nova.json"
 
@@ -23,6 +25,7 @@ class _Record(msgspec.Struct, frozen=True):
     node: str
     uuid: str
     permanent: bool = False
+    set_aside: dict[str, SetAsideGuest] = {}
 
 
 class AdoptedHost:
@@ -42,9 +45,9 @@ class AdoptedHost:
             raise ConfigError(f"{state_path / _FILE} cannot be read: {error}") from error
 
     @classmethod
-    def create(cls, state_path: Path, node: str, uuid: str) -> AdoptedHost:
+    def create(cls, state_path: Path, node: str, uuid: str, *, permanent: bool = False) -> AdoptedHost:
         """Record a host with the name and the UUID of its compute node, and lock nova-compute out."""
-        host = cls(state_path, _Record(node, uuid))
+        host = cls(state_path, _Record(node, uuid, permanent))
         compute_id.write(state_path, uuid, locked=True)
         host._store(host._record)
         return host
@@ -58,6 +61,16 @@ class AdoptedHost:
     def is_permanent(self) -> bool:
         """Whether starting nova-compute is no longer enough to go back."""
         return self._record.permanent
+
+    @property
+    def set_aside(self) -> Mapping[str, SetAsideGuest]:
+        """The guests that could not be adopted, by UUID."""
+        return self._record.set_aside
+
+    def replace_set_aside(self, guests: Mapping[str, SetAsideGuest]) -> None:
+        """Record the guests that could not be adopted."""
+        with self._lock:
+            self._store(msgspec.structs.replace(self._record, set_aside=dict(guests)))
 
     def make_permanent(self) -> None:
         """Keep nova-compute locked out also after the agent has stopped. Call this before a guest is changed."""

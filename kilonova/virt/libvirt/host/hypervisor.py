@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -20,6 +20,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 if TYPE_CHECKING:
     from kilonova.clients.keys import KeyManager
     from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
+    from kilonova.virt.libvirt.host.set_aside import SetAsideGuest
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
 LOG = logging.getLogger(__name__)
@@ -67,6 +68,15 @@ class Hypervisor:
     memory_mb: int | None = None
     """With disk_gb, this host's share of a machine that runs several hosts. None: the whole machine."""
     disk_gb: int | None = None
+
+    @property
+    def set_aside(self) -> Mapping[str, SetAsideGuest]:
+        """The guests of Nova that the agent could not adopt, by UUID. Nothing that they have may be changed."""
+        return self.adopted.set_aside if self.adopted else {}
+
+    def is_path_set_aside(self, path: str | Path) -> bool:
+        """Return whether a guest that is set aside has this file or device, or anything in this directory."""
+        return any(Path(used).is_relative_to(path) for guest in self.set_aside.values() for used in guest.paths)
 
     def may_clean(self, leftover: str) -> bool:
         """Return whether an orphaned resource (`leftover`) may be deleted. In report-only mode, only log it."""

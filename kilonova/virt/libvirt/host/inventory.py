@@ -14,6 +14,7 @@ from kilonova.virt.libvirt.guest import domain_metadata, domains
 from kilonova.virt.libvirt.host import guest_list, orphans, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
+from kilonova.virt.libvirt.host.set_aside import SetAsideGuest
 
 
 def get_guest(host: Hypervisor, server: str) -> GuestState:
@@ -44,18 +45,20 @@ def list_guests(host: Hypervisor) -> Sequence[GuestState]:
 
 def get_usage(host: Hypervisor) -> Usage:
     """Return the resources that the host's guests use, including QEMU's memory overhead."""
-    specs = _read_specs(host).values()
+    specs, aside = _read_specs(host).values(), host.set_aside.values()
+    guests: list[GuestSpec | SetAsideGuest] = [*specs, *aside]
     return Usage(
-        guests=len({spec.uuid for spec in specs}),
-        vcpus=sum(spec.vcpus for spec in specs),
-        memory_mb=sum(spec.memory_mb + resources.get_overhead_mb(host) for spec in specs),
-        disk_gb=sum(spec.root_gb + spec.ephemeral_gb for spec in specs),
+        guests=len({spec.uuid for spec in specs}) + len(aside),
+        vcpus=sum(guest.vcpus for guest in guests),
+        memory_mb=sum(guest.memory_mb + resources.get_overhead_mb(host) for guest in guests),
+        disk_gb=sum(spec.root_gb + spec.ephemeral_gb for spec in specs) + sum(guest.disk_gb for guest in aside),
     )
 
 
 def list_dedicated_resources(host: Hypervisor) -> list[DedicatedResources]:
     """List the CPUs, memory pages and PCI devices that are dedicated to each guest."""
-    return [held for name, spec in _read_specs(host).items() if (held := DedicatedResources.from_spec(name, spec))]
+    held = (DedicatedResources.from_spec(name, spec) for name, spec in _read_specs(host).items())
+    return list(filter(None, (*held, *(guest.resources for guest in host.set_aside.values()))))
 
 
 def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:

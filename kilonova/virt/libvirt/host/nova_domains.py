@@ -39,7 +39,8 @@ def list_domains(host: Hypervisor) -> list[tuple[Domain, bool]]:
 
 
 def check_absent(host: Hypervisor) -> None:
-    """Raise NovaDomainsFound if the host has a domain of Nova that is not adopted."""
-    if names := [domain.name() for domain, is_ours in list_domains(host) if not is_ours]:
+    """Raise NovaDomainsFound if the host has a domain of Nova that is neither adopted nor set aside."""
+    foreign = (domain for domain, is_ours in list_domains(host) if not is_ours)
+    if names := [domain.name() for domain in foreign if domain.UUIDString() not in host.set_aside]:
         more = f" and {len(names) - _MAX_LISTED_NAMES} more" if len(names) > _MAX_LISTED_NAMES else ""
         raise NovaDomainsFound(host=host.name, names=", ".join(names[:_MAX_LISTED_NAMES]) + more)

@@ -22,7 +22,7 @@ def sweep(host: Hypervisor) -> None:
                 guest_files.delete(path)
     _convert_block_references(host)
     taps, in_use = interfaces.list_taps(host), interfaces.list_links_with_carrier(host)
-    for server in {server for server, _ in taps.values()}:
+    for server in {server for server, _ in taps.values()} - host.set_aside.keys():
         if domains.find(host, server) is not None:
             continue
         if any(owner == server and tap in in_use for tap, (owner, _) in taps.items()):

@@ -26,7 +26,7 @@ from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import disk_backends, image_cache, shares
 from kilonova.virt.libvirt.storage.ceph import ownership, versions
 from kilonova.virt.libvirt.storage.disks import require_existing
-from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+from kilonova.virt.libvirt.storage.guest_files import BLANK_DISKS, GuestDirectory
 
 
 def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
@@ -115,7 +115,7 @@ def discard(host: Hypervisor, server: str, migration: str, version: Version, dis
 
 def _flatten_blank_disks(directory: GuestDirectory) -> None:
     """Nova's ephemeral and swap disks have backing files, whose content differs between hosts."""
-    for path in (*directory.path.glob("disk.eph*"), directory.path / "disk.swap"):
+    for path in (path for pattern in BLANK_DISKS for path in files.list_matching(directory.path, pattern)):
         if path.suffix != files.PARTIAL and image_cache.get_backing_name(path):
             as_root.grant_access(path)
             qemu_img.flatten(path)

@@ -45,7 +45,7 @@ class _Device:
 
 _HOST_SPECIFIC_TAGS: Final = ("metadata", "vcpu", "cputune", "numatune", "seclabel")
 _DEVICES: Final = (
-    _Device("disk", "volume", None, ("source", "auth", "iotune")),
+    _Device("disk", "volume", None, ("source", "auth", "encryption", "iotune")),
     _Device("interface", "interface", "mac/@address", ("source", "target", "virtualport", "vlan", "bandwidth")),
     _Device("serial", "serial port", "target/@port", ("source", "protocol", "log")),
     _Device("console", "serial console", "target/@port", ("source", "protocol", "log")),

@@ -26,6 +26,8 @@ _BRIDGE_SECONDS: Final = 30.0  # how long to wait for the network service to cre
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     """Create the port's tap, if it has one, and connect the port to its bridge. Idempotent. Raises GuestFailed."""
     check_binding(host, vif)
+    if _is_set_aside(host, host.get_tap_name(vif.id)):
+        raise GuestFailed(reason=f"another guest of the host still uses port {vif.id}")
     sr_iov.plug(host, vif)
     tap, multi_queue = host.get_tap_name(vif.id), count_queues(host, spec) > 1
     port = PluggedPort.from_vif(host, spec.uuid, vif) if bindings.joins_open_vswitch(vif) else None
@@ -73,7 +75,7 @@ def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Co
     taps |= {tap: (port.server, "ovs") for tap, port in os_vif_ports.list_records(host).items()} | list_taps(host)
     retained = {host.get_tap_name(vif.id) for vif in keep}
     for tap, (owner, vif_type) in taps.items():
-        if owner == server and tap not in retained:
+        if owner == server and tap not in retained and not _is_set_aside(host, tap):
             _delete(host, tap, vif_type)
 
 
@@ -103,6 +105,10 @@ def find_element(domain: ET.Element, vif: Vif) -> ET.Element | None:
         if any(target.get("dev", "").endswith(vif.id[:11]) for target in interface.iterfind("target")):
             return interface
     return None
+
+
+def _is_set_aside(host: Hypervisor, tap: str) -> bool:
+    return any(tap in guest.taps for guest in host.set_aside.values()) and tap in list_links_with_carrier(host)
 
 
 def _get_alias_prefix(host: Hypervisor) -> str:

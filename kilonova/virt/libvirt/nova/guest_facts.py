@@ -20,14 +20,15 @@ from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.set_aside import format_pci_address
 from kilonova.virt.libvirt.network import interfaces
-from kilonova.virt.libvirt.nova import inspection
+from kilonova.virt.libvirt.nova import inspection, remedies
 from kilonova.virt.libvirt.storage import disks
 
 _MDEVS: Final = Path("/sys/bus/mdev/devices")
 UNKNOWN_SERVER: Final = (
     "Its server is deleted, unknown or on another host.",
-    "Save its XML with `virsh dumpxml`, shut it down, and run `virsh undefine --keep-nvram`. Its disks stay.",
+    f"{remedies.UNDEFINE} Its disks stay.",
 )
 
 
@@ -60,7 +61,7 @@ def read(host: Hypervisor, xml: ET.Element) -> GuestFacts:
         {disk.name: disk.target for disk in inspection.list_local_disks(host, xml)},
         {volume: target.attrib["dev"] for volume, target in targets.items() if volume and target is not None},
         {
-            _format_address(next(device.iterfind("source/address"))): device.get("managed") == "yes"
+            format_pci_address(next(device.iterfind("source/address"))): device.get("managed") == "yes"
             for device in xml.iterfind("devices/hostdev[@type='pci']")
         },
         tuple(
@@ -69,11 +70,6 @@ def read(host: Hypervisor, xml: ET.Element) -> GuestFacts:
             if path.exists()
         ),
     )
-
-
-def _format_address(element: ET.Element) -> str:
-    parts = {name: int(element.attrib[name], 16) for name in ("domain", "bus", "slot", "function")}
-    return "{domain:04x}:{bus:02x}:{slot:02x}.{function:x}".format_map(parts)
 
 
 def add_devices(spec: GuestSpec, facts: GuestFacts) -> GuestSpec:
@@ -99,14 +95,21 @@ def find_conflicts(
         if disk.source == "blank"
     }
     for name, target in facts.local_disks.items():
-        if name.startswith("disk.eph") and expected.get(name, "")[2:] != target[2:]:
-            yield f"Its {name} is {target}, which its block device mappings do not say.", inspection.SHELVE
+        if name.startswith(("disk.eph", "disk.local")) and name not in expected:
+            remedy = f"Copy its data elsewhere, and run `virsh detach-disk --persistent {facts.name} {target}`."
+            yield f"It has the disk {name} as {target}, and its server has not.", remedy
+        elif name.startswith(("disk.eph", "disk.local")) and expected[name][2:] != target[2:]:
+            yield f"Its {name} is {target}, and its server says {expected[name]}.", remedies.HARD_REBOOT
     for volume in sorted(facts.volumes.keys() - {disk.volume_id for disk in spec.disks}):
         remedy = "Unmount the volume in the guest, and run `virsh detach-disk --persistent` for its target."
         yield f"It has the volume {volume} as {facts.volumes[volume]}, and its server has not.", remedy
+    unbound = [vif for vif in spec.vifs if vif.vif_type in (None, "unbound", "binding_failed")]
+    for vif in unbound:
+        yield f"Its port {vif.id} has the binding type {vif.vif_type}.", remedies.REBIND
+    bound = replace(spec, vifs=tuple(vif for vif in spec.vifs if vif not in unbound))
     try:
-        lifecycle.validate(host, spec, cells)
-        for vif in spec.vifs:
+        lifecycle.validate(host, bound, cells)
+        for vif in bound.vifs:
             interfaces.check_binding(host, vif)
     except (GuestAborted, GuestFailed) as error:
-        yield f"Kilonova could not start it again: {error.details['reason']}", inspection.CHANGE_SETTINGS
+        yield f"Kilonova could not start it again: {error.details['reason'].rstrip('.')}.", remedies.CHANGE_SETTINGS

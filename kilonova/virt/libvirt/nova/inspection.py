@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import logging
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 from xml.etree import ElementTree as ET
 
+from kilonova.clients import keys
 from kilonova.core.server import DISK_POOL
 from kilonova.disk_images import qemu_img
 from kilonova.virt.libvirt import errors
@@ -16,20 +20,23 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host import nova_domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
+from kilonova.virt.libvirt.nova import remedies
 from kilonova.virt.libvirt.settings import lookup
 from kilonova.virt.libvirt.storage.ceph import cluster
-from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, RAW
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, NOVAS_FORMATS, QCOW2, RAW
 
-SHELVE: Final = "Shelve and offload its server before the switch, and unshelve it afterwards."
-CHANGE_SETTINGS: Final = "Resize or rebuild its server to settings that Kilonova supports."
-_REPLACE: Final = "Copy its data to a new server without this feature, and delete it."
-_CONFIG_DRIVE: Final = "disk.config"
+LOG = logging.getLogger(__name__)
+
+CONFIG_DRIVE: Final = "disk.config"
+_BLOCK_DEVICES: Final = Path("/sys/class/block")
+_NAMES: Final = re.compile(r"disk(\.(swap|config|local|eph\d+))?")
 _UNSUPPORTED: Final = {
-    "devices/tpm": ("It has an emulated TPM.", _REPLACE),
-    "devices/memory[@model='nvdimm']": ("It has persistent memory.", _REPLACE),
-    "devices/filesystem": ("It has Manila shares.", "Detach them before the switch, and attach them afterwards."),
-    "devices/disk//encryption": ("It has an encrypted disk.", f"Detach the volume. Or: {SHELVE}"),
-    "devices/disk/mirror": ("One of its disks is being copied.", "Wait until the snapshot or the swap has ended."),
+    "devices/tpm/backend[@type='passthrough']": ("It has the TPM of its host.", remedies.REPLACE),
+    "devices/memory[@model='nvdimm']": ("It has persistent memory.", remedies.REPLACE),
+    "devices/disk/mirror": (
+        "One of its disks is being copied.",
+        "Wait until the snapshot or the swap has ended. If it has none, run `virsh blockjob --abort` for the disk.",
+    ),
 }
 
 
@@ -59,68 +66,135 @@ def describe(domain: Domain) -> str:
 
 
 def inspect_host(host: Hypervisor) -> tuple[int, list[HostObstacle]]:
-    """Return the number of Nova's guests, and the obstacles. Raises GuestFailed if libvirt or Ceph fails."""
+    """Return the number of Nova's guests, and the obstacles. Raises GuestFailed if libvirt fails."""
     with errors.translate(host.name):
         found = [domain for domain, _ in nova_domains.list_domains(host)]
-        obstacles = [HostObstacle(describe(domain), *row) for domain in found for row in find_obstacles(host, domain)]
-        obstacles += _find_confused_volumes(found)
-    if host.node_uuid is None:
-        remedy = "Set state_path as for nova-compute."
-        obstacles.append(HostObstacle(f"host {host.name}", "It has no file compute_id in state_path.", remedy))
-    return len(found), obstacles
+        confused = find_confused_volumes(found)
+        obstacles = [
+            HostObstacle(describe(domain), *row)
+            for domain in found
+            for row in list_obstacles(host, domain) + confused.get(domain.UUIDString(), [])
+        ]
+    return len(found), obstacles + check_host(host)
 
 
-def _find_confused_volumes(found: list[Domain]) -> Iterator[HostObstacle]:
-    """Yield the active guests that have one block device for different volumes, as Nova's resume can leave them."""
-    users: dict[str, list[tuple[Domain, str | None]]] = {}
+def check_host(host: Hypervisor) -> list[HostObstacle]:
+    """Return the obstacles that concern no single guest."""
+    if host.node_uuid is not None:
+        return []
+    remedy = "Set state_path as for nova-compute."
+    return [HostObstacle(f"host {host.name}", "It has no file compute_id in state_path.", remedy)]
+
+
+def find_confused_volumes(found: Sequence[Domain]) -> dict[str, list[tuple[str, str]]]:
+    """Return problems by UUID for active guests that have one block device for different volumes.
+
+    Nova's resume can leave them so.
+    """
+    users: dict[str, list[tuple[str, str | None]]] = {}
     for domain in found:
         for disk in domains.read_xml(domain).iterfind("devices/disk/source[@dev]/..") if domain.isActive() else ():
             device = os.path.realpath(next(disk.iterfind("source")).attrib["dev"])
-            users.setdefault(device, []).append((domain, domains.get_volume_id(disk)))
+            users.setdefault(device, []).append((domain.UUIDString(), domains.get_volume_id(disk)))
+    problems: dict[str, list[tuple[str, str]]] = {}
     for device, rows in users.items():
-        for domain, volume in rows if len({volume for _, volume in rows}) > 1 else ():
+        for guest, volume in rows if len({volume for _, volume in rows}) > 1 else ():
             problem = f"Its volume {volume} is {device}, which a guest also has for another volume."
-            yield HostObstacle(describe(domain), problem, "Hard-reboot its server, and check the data of the volumes.")
+            problems.setdefault(guest, []).append((problem, remedies.CHECK_VOLUMES))
+    return problems
 
 
-def find_obstacles(host: Hypervisor, domain: Domain) -> Iterator[tuple[str, str]]:
-    """Yield each problem of a domain with its remedy."""
-    xml, directory = domains.read_xml(domain), host.get_directory(domain.UUIDString()).path
+@contextmanager
+def reporting_failure(guest: str, done: str, obstacles: list[tuple[str, str]]) -> Iterator[None]:
+    """Add an error of the block to a guest's obstacles, unless it has some. A lost connection to libvirt is raised.
+
+    done: completes "It cannot be …".
+    """
+    try:
+        yield
+    except Exception as error:  # whatever one domain contains, the others must be served
+        if errors.is_connection_lost(error):
+            raise
+        LOG.warning("Guest %s cannot be %s: %r", guest, done, error)
+        reason = " ".join(str(getattr(error, "stderr", None) or error).split()).rstrip(".")
+        if not obstacles:
+            obstacles.append((f"It cannot be {done}: {reason}.", "Repair or restore what this names."))
+
+
+def list_obstacles(host: Hypervisor, domain: Domain) -> list[tuple[str, str]]:
+    """Return each problem of a domain with its remedy."""
+    obstacles: list[tuple[str, str]] = []
+    with reporting_failure(domain.UUIDString(), "inspected", obstacles):
+        xml = domains.read_xml(domain)
+        obstacles.extend(_check_domain(host, domain, xml))
+        obstacles.extend(_check_encryption(domain, xml))
+        obstacles.extend(_check_directory(host, domain, xml))
+        read_choices(host, xml)
+    return obstacles
+
+
+def _check_domain(host: Hypervisor, domain: Domain, xml: ET.Element) -> Iterator[tuple[str, str]]:
     yield from (entry for path, entry in _UNSUPPORTED.items() if xml.find(path) is not None)
     if xml.get("type") != host.settings.virt_type:
-        yield (
-            f"Its type is {xml.get('type')}, but virt_type is {host.settings.virt_type}.",
-            "Use the files of nova-compute.",
-        )
+        problem = f"Its type is {xml.get('type')}, but virt_type is {host.settings.virt_type}."
+        yield f"{problem} If nova-compute has the same option, the guest is older than that.", remedies.HARD_REBOOT
     if xml.find(f"os/type[@arch='{ARCHITECTURE}']") is None:
-        yield f"It is not an {ARCHITECTURE} guest.", _REPLACE
-    if not domain.isPersistent() or (domain.isActive() and domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE):
+        yield f"It is not an {ARCHITECTURE} guest.", remedies.REPLACE
+    if domain.isActive() and domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE:
         yield "It is being migrated or saved.", "Wait until that has ended."
+    elif not domain.isPersistent():
+        remedy = (
+            "Wait until its snapshot has ended. If it has none, `virsh define` its `virsh dumpxml --security-info`."
+        )
+        yield "It has no persistent definition.", remedy
+
+
+def _check_encryption(domain: Domain, xml: ET.Element) -> Iterator[tuple[str, str]]:
+    if xml.find("devices//encryption") is not None and not keys.is_installed():
+        yield "It has an encrypted volume or TPM.", "Install Kilonova on this host with the extra keys."
+    for disk in xml.iterfind("devices/disk[source]"):
+        source, target = next(disk.iterfind("source")), next(disk.iterfind("target")).attrib["dev"]
+        if domains.get_volume_id(disk) is None and disk.find(".//encryption") is not None:
+            yield f"Its local disk {target} is encrypted.", remedies.REPLACE
+        elif domain.isActive() and "dev" in source.attrib and _is_dm_crypt(source.attrib["dev"]):
+            yield f"The host decrypts its disk {target} with dm-crypt.", remedies.USE_NATIVE_LUKS
+
+
+def _is_dm_crypt(device: str) -> bool:
+    path = _BLOCK_DEVICES / Path(os.path.realpath(device)).name / "dm/uuid"
+    return path.exists() and path.read_text().startswith("CRYPT-")
+
+
+def _check_directory(host: Hypervisor, domain: Domain, xml: ET.Element) -> Iterator[tuple[str, str]]:
+    directory = host.get_directory(domain.UUIDString()).path
     if not directory.is_dir():
         yield f"Its directory {directory} is missing.", "Set state_path and instances_path as for nova-compute."
     elif (directory / "unrescue.xml").exists():
-        yield "It is in rescue.", "Unrescue its server."
-    elif directory.with_name(f"{directory.name}_resize").exists():
-        yield (
-            "It has the directory of a resize.",
-            "Confirm or revert the resize. If none is open, delete the directory.",
-        )
+        yield "It is in rescue.", remedies.UNRESCUE
+    elif (old := directory.with_name(f"{directory.name}_resize")).exists():
+        remedy = f"Confirm or revert the resize. If none is open, move {old} out of instances_path."
+        yield "It has the directory of a resize.", remedy
     else:
-        yield from _check_disks(host, directory, list_local_disks(host, xml))
+        yield from _check_disks(host, domain, list_local_disks(host, xml))
 
 
-def _check_disks(host: Hypervisor, directory: Path, disks: list[LocalDisk]) -> Iterator[tuple[str, str]]:
+def _check_disks(host: Hypervisor, domain: Domain, disks: list[LocalDisk]) -> Iterator[tuple[str, str]]:
+    directory = host.get_directory(domain.UUIDString()).path
     for disk in disks:
-        if not (disk.name in ("disk", "disk.swap", _CONFIG_DRIVE) or disk.name.removeprefix("disk.eph").isdecimal()):
-            yield f"Its disk {disk.target} is {disk.name or 'neither a file in its directory nor in Ceph'}.", SHELVE
+        if not _NAMES.fullmatch(disk.name):
+            place = disk.name or "neither a file in its directory nor in Ceph"
+            yield f"Its disk {disk.target} is {place}.", remedies.MOVE_DISK
         elif disk.backend == QCOW2:
-            base = qemu_img.info(directory / disk.name, QCOW2)
+            base = qemu_img.info(path := directory / disk.name, QCOW2)
             is_cached = Path(base.backing_file or "").parent.name == IMAGE_CACHE
             if base.backing_file and not (is_cached and base.backing_format in (None, RAW)):
-                yield f"Its disk {disk.target} is not based on a raw file in {IMAGE_CACHE}.", SHELVE
+                pull = f"virsh blockpull {domain.name()} {disk.target} --wait"
+                remedy = pull if domain.isActive() else f"qemu-img rebase -f qcow2 -b '' {path}"
+                yield f"Its disk {disk.target} is not based on a raw file in {IMAGE_CACHE}.", f"Run `{remedy}`."
     pools = {disk.backend for disk in disks} - {QCOW2, RAW, ""}
-    if len({disk.backend for disk in disks if disk.name != _CONFIG_DRIVE} | pools) > 1:
-        yield "Its local disks have different formats.", SHELVE
+    if len({disk.backend for disk in disks if disk.name not in ("", CONFIG_DRIVE)} | pools) > 1:
+        remedy = "Shut it down, give them one format with `qemu-img convert`, and name that with `virsh edit`."
+        yield "Its local disks have different formats.", f"{remedy} Delete {NOVAS_FORMATS} in its directory."
     elif pools and pools != {f"{host.settings.images_rbd_pool}/" if host.settings.uses_ceph else ""}:
         yield f"Its disks are in the Ceph pool {pools.pop()[:-1]}.", "Set images_type and images_rbd_pool accordingly."
 
@@ -146,7 +220,7 @@ def find_backend(host: Hypervisor, xml: ET.Element) -> str | None:
     disks = list_local_disks(host, xml)
     if any(disk.backend.endswith("/") for disk in disks):
         return cluster.get_pool_url(host)
-    return next((disk.backend for disk in disks if disk.name != _CONFIG_DRIVE), None)
+    return next((disk.backend for disk in disks if disk.name != CONFIG_DRIVE), None)
 
 
 def read_choices(host: Hypervisor, xml: ET.Element) -> dict[str, str]:

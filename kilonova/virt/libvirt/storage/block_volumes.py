@@ -8,6 +8,7 @@ All functions raise OSError.
 from __future__ import annotations
 
 import logging
+import os
 
 from msgspec.structs import replace
 
@@ -48,7 +49,7 @@ def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
         if (known := block_connections.find(host, server, disk)) is None:
             return
         device_links.delete(host, block_connections.get_link(host, server, disk))
-        if not known.reassigned and not block_connections.list_sharing(host, known):
+        if not (known.reassigned or block_connections.list_sharing(host, known) or _is_set_aside(host, known)):
             os_brick_volumes.disconnect(host, known.disk, known.get_current_device())
         block_connections.delete(host, known)
 
@@ -83,10 +84,21 @@ def _open(host: Hypervisor, connection: BlockConnection, *, is_new: bool = False
         raise
     identity = device_links.identify(device["path"])
     block_connections.write(host, replace(connection, device=device, identity=identity))
+    for guest in host.set_aside.values():
+        if os.path.realpath(device["path"]) in guest.paths and connection.disk.volume_id not in guest.volumes:
+            raise OSError(f"another guest of the host still uses the LUN of volume {connection.disk.volume_id}")
     if not identity:  # a connector may return a file
         return Drive("volume", device["path"], type="block")
     device_links.create(host, link, device["path"])
     return Drive("volume", str(link), type="block")
+
+
+def _is_set_aside(host: Hypervisor, connection: BlockConnection) -> bool:
+    """Return whether a guest that is set aside has the volume or the device of a connection."""
+    if any(connection.disk.volume_id in guest.volumes for guest in host.set_aside.values()):
+        return True
+    device = connection.get_current_device()
+    return device is not None and host.is_path_set_aside(os.path.realpath(device["path"]))
 
 
 def _list_other_volumes(host: Hypervisor, connection: BlockConnection) -> list[BlockConnection]:
@@ -98,7 +110,8 @@ def _release_lun(host: Hypervisor, earlier: BlockConnection, successor: Disk) ->
     """Remove the device of a volume that has lost its LUN. The kernel would keep its size and its multipath map."""
     disk, domain = earlier.disk, domains.find(host, earlier.server)
     is_active = domain is not None and domain.isActive()
-    if is_active and domains.find_volume(domains.read_xml(domain), disk.volume_id) is not None:
+    is_used = is_active and domains.find_volume(domains.read_xml(domain), disk.volume_id) is not None
+    if is_used or _is_set_aside(host, earlier):
         LOG.error("Guest %s uses the LUN of volume %s for %s", earlier.server, successor.volume_id, disk.volume_id)
         raise OSError(f"another guest of the host still uses the LUN of volume {successor.volume_id}")
     LOG.warning("Volume %s has the former LUN of %s of guest %s", successor.volume_id, disk.volume_id, earlier.server)

@@ -68,7 +68,7 @@ def get_file_name(spec: GuestSpec, disk: Disk) -> str:
     """Return the name of a local disk in its back end."""
     ephemeral = _list_ephemeral_disks(spec)
     if disk in ephemeral:
-        return f"disk.eph{ephemeral.index(disk)}"
+        return disk.file_name or f"disk.eph{ephemeral.index(disk)}"
     return _SWAP_DISK if disk.source == "blank" else ROOT_DISK
 
 
@@ -151,7 +151,7 @@ def _prepare_ephemeral(
 ) -> Iterator[Drive]:
     default_format = "ntfs" if get_value(spec.image.properties, "os_type") == "windows" else "ext4"
     for number, disk in enumerate(_list_ephemeral_disks(spec)):
-        name, size = f"disk.eph{number}", (disk.size or 0) * GIB
+        name, size = get_file_name(spec, disk), (disk.size or 0) * GIB
         if backend.exists(name):
             backend.grow(name, size)
         else:

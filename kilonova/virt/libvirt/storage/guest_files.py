@@ -12,8 +12,10 @@ A file whose name ends in `.part` is being written.
 from __future__ import annotations
 
 import errno
+import json
 import shutil
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +31,9 @@ TPM_KEY: Final = "tpm.json"
 ROOT_DISK: Final = "disk"
 QCOW2: Final = "qcow2"
 RAW: Final = "raw"
+BLANK_DISKS: Final = ("disk.eph*", "disk.local", "disk.swap")
+NOVAS_FORMATS: Final = "disk.info"
+"""The file in which nova-compute keeps the format of each disk, by its path."""
 
 _DELETE_ATTEMPTS: Final = 100
 _OWNER: Final = "owner"
@@ -38,7 +43,7 @@ _BACKEND: Final = "backend"
 _DATA: Final = ("disk*", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm", TPM_KEY)
 DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
     "all": (RESCUE_FILES,),
-    "root": (RESCUE_FILES, "disk.eph*", "disk.swap"),
+    "root": (RESCUE_FILES, *BLANK_DISKS),
     "ephemeral": (RESCUE_FILES, "disk", "disk.config", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm", TPM_KEY),
 }
 
@@ -100,7 +105,7 @@ class GuestDirectory:
 
         It is never probed, because a guest can write any header into a raw disk.
         """
-        return self._read(_BACKEND) or (QCOW2 if list_matching(self.path, "disk*") else None)
+        return self._read(_BACKEND) or (self._get_usual_backend() if list_matching(self.path, "disk*") else None)
 
     @property
     def pool(self) -> str | None:
@@ -123,7 +128,7 @@ class GuestDirectory:
 
     def set_backend(self, backend: str) -> None:
         """Record the back end of the guest's local disks. Call this before creating one."""
-        if (self._read(_BACKEND) or QCOW2) != backend:
+        if (self._read(_BACKEND) or self._get_usual_backend()) != backend:
             self._write(_BACKEND, backend)
 
     def set_version(self, version: str) -> None:
@@ -198,6 +203,14 @@ class GuestDirectory:
         for pattern in patterns:
             for path in list_matching(self.path, pattern):
                 delete(path)
+
+    def _get_usual_backend(self) -> str:
+        """Return the back end of a directory that names none. It may be one of Nova's, whose domain was undefined."""
+        with suppress(ValueError):
+            formats = json.loads(self._read(NOVAS_FORMATS) or "{}")
+            if {kind for path, kind in formats.items() if not path.endswith("disk.config")} == {RAW}:
+                return RAW
+        return QCOW2
 
     def _read(self, name: str) -> str | None:
         try:

@@ -157,7 +157,7 @@ def remove_unused(host: Hypervisor) -> None:
         path = get_path(host, name)
         with files.locked(path), suppress(FileNotFoundError):
             now = path.parent.stat().st_mtime  # the lock has just set it, by the clock of a shared file system
-            if name in used:
+            if name in used or host.is_path_set_aside(path):
                 _mark_used(path)
             elif now - path.stat().st_mtime > age and host.may_clean(f"The unused image {name}"):
                 path.unlink()

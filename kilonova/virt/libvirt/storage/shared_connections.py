@@ -131,15 +131,17 @@ def mount(host: Hypervisor, reference: ConnectionReference, export: str, *option
     except Exception:
         if is_new:  # else a stopped guest still needs it
             with errors.log_cleanup_failure(f"The mount of {export}"):
-                unmount(reference)
+                unmount(host, reference)
         raise
     return point
 
 
-def unmount(reference: ConnectionReference) -> None:
+def unmount(host: Hypervisor, reference: ConnectionReference) -> None:
     """Drop a reference to an export, and unmount it if that was the last. Raises OSError or SubprocessError."""
     with reference.release() as last:
         if last and reference.details_file.exists() and (point := reference.details_file.read_text()):
+            if host.is_path_set_aside(point):
+                return
             if _find_mounted(Path(point)) is not None:
                 as_root.run(["umount", point])
             if os.path.isdir(point):

@@ -37,6 +37,12 @@ def mount(host: Hypervisor, server: str, share: Share) -> None:
         shared_connections.mount(host, _get_reference(host, server, share), share.export, "-t", kind, "-o", options)
 
 
+def adopt(host: Hypervisor, server: str, share: Share, point: Path) -> None:
+    """Record that nova-compute has mounted a share for a guest, so that `unmount` ends that."""
+    if shared_connections.is_named_after(point, share.export):
+        _get_reference(host, server, share).record(str(point))
+
+
 def remount(host: Hypervisor, server: str, share: Share) -> Path:
     """Mount a share again that a guest had before the host rebooted, and return the mount point. Raises ShareFailed.
 
@@ -58,13 +64,13 @@ def unmount(host: Hypervisor, server: str, share: Share) -> None:
     if domain is not None and domain.isActive():
         raise GuestUnharmed(reason="a share can only be taken from a guest that is off")
     with _translate_errors(host, share, "unmounted"):
-        shared_connections.unmount(_get_reference(host, server, share))
+        shared_connections.unmount(host, _get_reference(host, server, share))
 
 
 def unmount_all(host: Hypervisor, server: str) -> None:
     """Unmount the shares of a guest that is being removed."""
     for reference in shared_connections.list_references(host, server, "share-*"):
-        shared_connections.unmount(reference)
+        shared_connections.unmount(host, reference)
 
 
 def _get_reference(host: Hypervisor, server: str, share: Share) -> ConnectionReference:

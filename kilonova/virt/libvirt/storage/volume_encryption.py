@@ -53,11 +53,13 @@ def define_secret(host: Hypervisor, server: str, disk: Disk, prepare: Callable[[
     prepare: called with the passphrase before the secret is defined.
     """
     purpose = get_purpose(disk)
-    if not guest_secrets.exists(host, server, purpose):
+    if (secret := guest_secrets.find_uuid(host, server, purpose)) is None:
+        secret = guest_secrets.get_uuid(server, purpose)
         passphrase = read_passphrase(host, disk)
         prepare(passphrase)
-        guest_secrets.define(host.connection.get(), server, purpose, passphrase.encode(), ephemeral=False)
-    return guest_secrets.get_uuid(server, purpose)
+        connection, for_nova = host.connection.get(), secret if host.adopted else None
+        guest_secrets.define(connection, server, purpose, passphrase.encode(), ephemeral=False, for_nova=for_nova)
+    return secret
 
 
 def get_header_size(capacity: int) -> int:

@@ -114,7 +114,7 @@ def disconnect_others(host: Hypervisor, server: str, keep: Sequence[Disk]) -> No
             continue
         with errors.log_cleanup_failure(f"The connection {reference.marker.name}"):
             if reference.is_mount:
-                shared_connections.unmount(reference)
+                shared_connections.unmount(host, reference)
             elif not keep:  # an earlier release has counted one device twice
                 reference.forget()
 
@@ -176,7 +176,7 @@ def _adopt_nfs(host: Hypervisor, server: str, disk: Disk, path: str | None) -> N
 
 
 def _unmount_nfs(host: Hypervisor, server: str, disk: Disk) -> None:
-    shared_connections.unmount(_get_nfs_reference(host, server, disk))
+    shared_connections.unmount(host, _get_nfs_reference(host, server, disk))
 
 
 def _get_nfs_reference(host: Hypervisor, server: str, disk: Disk) -> ConnectionReference:

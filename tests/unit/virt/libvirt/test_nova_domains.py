@@ -15,7 +15,8 @@ XML = "<domain><metadata><nova:instance xmlns:nova='http://openstack.org/xmlns/l
 def test_the_refusal_names_the_first_domains_and_counts_the_others(monkeypatch):
     for module in (domains, nova_domains):
         monkeypatch.setattr(module, "libvirt", SimpleNamespace(VIR_ERR_NO_DOMAIN=42))
-    found = [SimpleNamespace(name=f"instance-{number}".__str__, XMLDesc=lambda _flags: XML) for number in range(7)]
+    names = [f"instance-{number}".__str__ for number in range(8)]
+    found = [SimpleNamespace(name=name, UUIDString=name, XMLDesc=lambda _flags: XML) for name in names]
     connection = SimpleNamespace(get=lambda: SimpleNamespace(listAllDomains=lambda: found))
     with pytest.raises(nova_domains.NovaDomainsFound, match=r"host one, .*: instance-0, .*instance-4 and 2 more\."):
-        nova_domains.check_absent(SimpleNamespace(name="one", connection=connection))
+        nova_domains.check_absent(SimpleNamespace(name="one", connection=connection, set_aside={"instance-7": None}))

@@ -246,10 +246,8 @@ def test_guests_of_nova_that_have_one_device_for_two_volumes_are_not_adopted(mon
     monkeypatch.setattr(domains, "read_xml", lambda domain: ET.fromstring(domain.XMLDesc(0)))
     stopped = running("C")
     stopped.isActive.return_value = False
-    assert (
-        list(inspection._find_confused_volumes([running("A"), running("A"), running("B", "/dev/sdb"), stopped])) == []
-    )
-    problems = [row.problem for row in inspection._find_confused_volumes([running("A"), running("B")])]
+    assert inspection.find_confused_volumes([running("A"), running("A"), running("B", "/dev/sdb"), stopped]) == {}
+    problems = [problem for ((problem, _),) in inspection.find_confused_volumes([running("A"), running("B")]).values()]
     assert problems == [f"Its volume {name} is /dev/sda, which a guest also has for another volume." for name in "AB"]
 
 

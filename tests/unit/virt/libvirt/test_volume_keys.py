@@ -24,7 +24,9 @@ LUKS = {"provider": "luks", "control_location": "front-end", "encryption_key_id"
 def defined(monkeypatch):
     """The values of libvirt's secrets, by purpose."""
     found = {}
-    monkeypatch.setattr(guest_secrets, "exists", lambda _host, _server, purpose: purpose in found)
+    monkeypatch.setattr(
+        guest_secrets, "find_uuid", lambda _host, *names: guest_secrets.get_uuid(*names) if names[1] in found else None
+    )
     monkeypatch.setattr(guest_secrets, "define", lambda _c, _s, purpose, value, **_: found.update({purpose: value}))
     return found
 

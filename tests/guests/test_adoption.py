@@ -1,0 +1,235 @@
+"""Adopts real domains, sets them aside, follows the remedies, and gives them back. `release` makes them Nova's."""
+
+import re
+import shlex
+import subprocess
+from contextlib import closing
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+from msgspec import structs
+
+from kilonova.bus.adoption import Adoption
+from kilonova.bus.guest import Disk
+from kilonova.core import context, ids
+from kilonova.disk_images import qemu_img
+from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host import guest_secrets
+from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
+from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.host.python_binding import libvirt
+from kilonova.virt.libvirt.host.set_aside import GuestSetAside
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.nova import adoption, inspection, release
+
+HOST = "one"
+
+
+class Takeover:
+    """A host, and the conductor's part. specs: of the servers on the host. reasons: why guests are set aside."""
+
+    def __init__(self, hosts, driver, state):
+        self.hosts, self.state, self.specs, self.reasons = hosts, state, {}, None
+        self._host = replace(driver.hypervisor(HOST), node_uuid=ids.new_uuid())
+
+    @property
+    def host(self):
+        return replace(self._host, adopted=AdoptedHost.find(self.state))
+
+    def change(self, keys=None, **settings):
+        self._host = replace(
+            self._host, keys=keys or self._host.keys, settings=replace(self._host.settings, **settings)
+        )
+
+    def open_driver(self):
+        return closing(LibvirtDriver([replace(self.host, connection=Connection(self.host.connection.uri))]))
+
+    def boot(self, *specs):
+        """Start guests, and return their domains."""
+        with self.open_driver() as driver:
+            for spec in specs:
+                driver.start(HOST, self.specs.setdefault(spec.uuid, spec))
+        return [domains.get(self.host, spec.uuid) for spec in specs]
+
+    def give_back(self):
+        assert release.find_obstacles(self.host)[1] == []
+        release.release(self.host)
+        if self.host.adopted:
+            self.host.adopted.delete()
+
+    def start_agent(self):
+        """Adopt the host as an agent does at its start, and return the guests that are set aside."""
+        if adoption.is_due(self.host, is_first_start=False):
+            adoption.adopt(self.host, self.state, self._answer)
+        assert self.host.set_aside.keys() == self.reasons.keys()
+        return set(self.reasons)
+
+    def _answer(self, request):
+        self.reasons = self.reasons if request.set_aside is None else request.set_aside
+        return Adoption("node", guests=tuple(self.specs[uuid] for uuid in request.guests if uuid in self.specs))
+
+    def run(self, command):
+        words = shlex.split(command.replace("virsh", f"virsh --connect {self.host.connection.uri}"))
+        subprocess.run(words, check=True, capture_output=True)
+
+
+@pytest.fixture
+def takeover(hosts, driver, tmp_path):
+    yield (made := Takeover(hosts, driver, tmp_path))
+    for domain in made.host.connection.get().listAllDomains():
+        domains.stop(domain)
+        made.host.get_directory(server := domain.UUIDString()).delete()
+        domains.undefine(domain)
+        interfaces.unplug_guest(made.host, server, ())
+    for secret in made.host.connection.get().listAllSecrets():
+        secret.undefine()
+
+
+def describe(host, domain):
+    return domain.XMLDesc(), host.get_directory(domain.UUIDString()).list_files(), interfaces.list_taps(host)
+
+
+def test_a_guest_stays_set_aside_over_restarts_until_its_obstacle_is_gone(hosts, takeover):
+    good, bad, leftover = hosts.guest(), hosts.guest(vifs=(hosts.port(),)), hosts.guest(vifs=(hosts.port(),))
+    _, *aside = takeover.boot(good, bad, leftover)
+    aside[1].destroy()
+    takeover.give_back()
+    del takeover.specs[leftover.uuid]
+    (obstacle := takeover.host.instances_path / f"{bad.uuid}_resize").mkdir()
+    before = [describe(takeover.host, domain) for domain in aside]
+
+    for _ in range(2):
+        assert takeover.start_agent() == {bad.uuid, leftover.uuid}
+        with takeover.open_driver() as driver:
+            assert ([guest.server for guest in driver.guests(HOST)], driver.usage([HOST])[HOST].vcpus) == (
+                [good.uuid],
+                2,
+            )
+            driver.power(HOST, good.uuid, "shutdown", 0)
+            with pytest.raises(GuestSetAside):
+                driver.remove(HOST, bad.uuid, ())
+            driver.remove(HOST, leftover.uuid, ())
+        assert takeover.host.adopted.is_permanent
+    assert [describe(takeover.host, domain) for domain in aside] == before
+
+    obstacle.rename(takeover.state / "resize")
+    takeover.run(f"{re.findall('`(.*?)`', takeover.reasons[leftover.uuid])[-1]} {leftover.uuid}")
+    assert takeover.start_agent() == set()
+    assert not adoption.is_due(takeover.host, is_first_start=False)
+    assert domains.read_record(aside[0]).spec.uuid == bad.uuid
+    takeover.host.get_directory(leftover.uuid).root_disk.unlink()
+
+
+def test_a_guest_that_nova_has_changed_since_its_adoption_loses_its_records(hosts, takeover):
+    (domain,) = takeover.boot(spec := hosts.guest())
+    takeover.give_back()
+    before = describe(takeover.host, domain)
+    assert takeover.start_agent() == set()
+    takeover.host.get_directory(spec.uuid).root_disk.write_bytes(b"no qcow2")
+    assert takeover.start_agent() == {spec.uuid}
+    assert takeover.reasons[spec.uuid].startswith("It cannot be inspected: ")
+    assert len(inspection.inspect_host(takeover.host)[1]) == 1
+    takeover.give_back()
+    assert describe(takeover.host, domain) == before
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_the_remedy_for_a_base_outside_the_cache_works(hosts, takeover, is_running):
+    (domain,) = takeover.boot(spec := hosts.guest())
+    domain.destroy()
+    takeover.give_back()
+    disk = takeover.host.get_directory(spec.uuid).root_disk
+    qemu_img.convert(disk, "qcow2", base := disk.with_name("base"), "raw")
+    qemu_img.set_backing_file(disk, base)
+    if is_running:
+        domain.create()
+    assert takeover.start_agent() == {spec.uuid}
+    takeover.run(*re.findall("`(.*?)`", takeover.reasons[spec.uuid]))
+    assert takeover.start_agent() == set()
+
+
+def test_a_guest_that_could_not_start_again_is_adopted_on_request(hosts, takeover):
+    takeover.boot(spec := hosts.guest())
+    takeover.give_back()
+    takeover.specs[spec.uuid] = structs.replace(spec, strict=True, flavor={"extra_specs": {"hw:pmem": "4GB"}})
+    assert takeover.start_agent() == {spec.uuid}
+    takeover.run(f"touch {re.findall('Create the file (.*?) ', takeover.reasons[spec.uuid])[0]}")
+    assert takeover.start_agent() == set()
+
+
+def test_the_disk_that_a_resize_has_added_keeps_its_name(hosts, takeover):
+    spec = hosts.guest(disks=(Disk("blank", "/dev/vdb", size=1, file_name="disk.local"),))
+    takeover.boot(spec)
+    takeover.give_back()
+    assert takeover.start_agent() == set()
+    directory = takeover.host.get_directory(spec.uuid)
+    inode = (directory.path / "disk.local").stat().st_ino
+    with takeover.open_driver() as driver:
+        driver.remove(HOST, spec.uuid, (), keep="all")
+        driver.start(HOST, structs.replace(spec, existing=True))
+    assert [path.stat().st_ino for path in directory.path.glob("disk.[el]*")] == [inode]
+
+
+@pytest.mark.parametrize(("before", "after"), [("raw", "qcow2"), ("qcow2", "raw")])
+def test_disks_of_another_format_are_converted_once_the_guest_is_off(hosts, takeover, monkeypatch, before, after):
+    takeover.change(images_type=before)
+    (domain,) = takeover.boot(spec := hosts.guest(config_drive=True))
+    takeover.change(images_type=after)
+    ((_, _, remedy),) = release.find_obstacles(takeover.host)[1]
+    assert remedy.startswith("Stop its server")
+    domain.destroy()
+    disk = takeover.host.get_directory(spec.uuid).root_disk
+    qemu_img.convert(disk, before, original := takeover.state / "original", "raw")
+    with monkeypatch.context() as patch:
+        patch.setattr(release.device_paths, "update_definitions", Mock(side_effect=OSError("killed")))
+        with pytest.raises(OSError, match="killed"):
+            takeover.give_back()
+    takeover.give_back()
+    qemu_img.run("compare", "-f", "raw", "-F", after, original, disk)
+    assert inspection.find_backend(takeover.host, domains.read_xml(domain)) == after
+    domain.create()
+
+
+@pytest.fixture
+def tpm_spec(hosts, takeover):
+    """A guest whose host keeps the key of its TPM."""
+    stored = {}
+    takeover.change(Mock(store=lambda _name, value, _token: stored.setdefault(value, ids.new_uuid())))
+    specs = {"hw:tpm_version": "2.0", "hw:tpm_secret_security": "host"}
+    with context.preserved():
+        context.Context(project_id="project", auth_token="token").update_store()
+        yield hosts.guest(strict=True, flavor={"extra_specs": specs})
+
+
+@pytest.mark.parametrize("is_adopted", [True, False])
+def test_nova_finds_the_key_of_a_tpm_that_kilonova_has_created(takeover, tpm_spec, is_adopted):
+    if is_adopted:
+        AdoptedHost.create(takeover.state, "node", ids.new_uuid())
+    (domain,) = takeover.boot(tpm_spec)
+    with takeover.open_driver() as driver:
+        key = driver.choices(HOST, tpm_spec.uuid)["vtpm_secret_uuid"]
+    assert bool(release.find_obstacles(takeover.host)[1]) != is_adopted
+    domain.managedSave()
+    takeover.give_back()
+    connection = takeover.host.connection.get()
+    assert connection.secretLookupByUsage(libvirt.VIR_SECRET_USAGE_TYPE_VTPM, tpm_spec.uuid).UUIDString() == key
+    domain.create()
+
+    assert takeover.start_agent() == set()
+    with takeover.open_driver() as driver:
+        driver.remove(HOST, tpm_spec.uuid, (), keep="all")
+        driver.start(HOST, tpm_spec)
+        driver.remove(HOST, tpm_spec.uuid, ())
+    assert (takeover.host.keys.read.call_count, connection.listAllSecrets()) == (0, [])
+
+
+def test_the_secret_of_a_guest_that_is_set_aside_is_not_swept(takeover, tpm_spec):
+    AdoptedHost.create(takeover.state, "node", ids.new_uuid())
+    takeover.boot(tpm_spec)
+    takeover.give_back()
+    takeover.specs.clear()
+    assert takeover.start_agent() == {tpm_spec.uuid}
+    with takeover.open_driver():
+        assert guest_secrets.exists(takeover.host, tpm_spec.uuid, guest_secrets.TPM)
