@@ -13,7 +13,7 @@ from kilonova.core.numa.serialization import load_guest
 from kilonova.core.pci import ports, requests
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import DISK_POOL, EC2_ID_PREFIX, STRICT_HARDWARE
-from kilonova.takeover import hardware, interfaces, request_specs
+from kilonova.takeover import guest_features, hardware, interfaces, request_specs
 from kilonova.takeover.interfaces import NeutronCache
 from kilonova.takeover.rows import Row
 from kilonova.takeover.server_import import describe_placement
@@ -44,13 +44,12 @@ class ServerExporter:
         (instance,), extra = rows["instances"], next(iter(rows["instance_extra"]), {})
         if kept.get("placed") != describe_placement(instance):  # the guest was created anew, with other addresses
             kept = kept | {"instance_extra": {}}
+        instance, devices = guest_features.convert_for_nova(instance, rows["block_device_mapping"])
         own = {"instance_uuid": instance["uuid"], "created_at": instance["created_at"]}
         vifs = [] if instance["deleted"] else instance["network_info"]
         cached = [interfaces.to_nova(vif, self.neutron, self.bridge) for vif in vifs]
         converted = {
-            "instances": [
-                self._convert_instance(instance, extra, rows["block_device_mapping"]) | kept.get("instances", {})
-            ],
+            "instances": [self._convert_instance(instance, extra, devices) | kept.get("instances", {})],
             "instance_extra": [own | _convert_extra(instance, extra) | kept.get("instance_extra", {})],
             "instance_info_caches": [own | {"network_info": json.dump_str(cached)}],
             "instance_metadata": [own | {"key": key, "value": value} for key, value in instance["metadata"].items()],
@@ -60,9 +59,7 @@ class ServerExporter:
             "virtual_interfaces": [
                 own | {"uuid": vif["id"], "address": f"{vif['mac']}/{vif['id']}", "tag": vif.get("tag")} for vif in vifs
             ],
-            "block_device_mapping": [
-                _convert_device(row, kept.get("connections", {})) for row in rows["block_device_mapping"]
-            ],
+            "block_device_mapping": [_convert_device(row, kept.get("connections", {})) for row in devices],
             "migrations": [
                 row | {"dest_compute_id": self.nodes.get(row["dest_compute"])} for row in rows["migrations"]
             ],
