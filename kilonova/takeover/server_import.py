@@ -12,7 +12,7 @@ from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.pci.requests import PciRequest, to_json
 from kilonova.core.server import EC2_ID_PREFIX, STRICT_HARDWARE
 from kilonova.db import api_schema, cell_schema
-from kilonova.takeover import hardware, interfaces, request_specs, versioned_objects
+from kilonova.takeover import guest_features, hardware, interfaces, request_specs, versioned_objects
 from kilonova.takeover.interfaces import NeutronCache
 from kilonova.takeover.problems import CONVERSION_ERRORS, RowDamaged
 from kilonova.takeover.rows import EPOCH, Row, fit, fit_history, fit_without_id, parsing
@@ -151,6 +151,7 @@ def _convert_extra(server: NovaServer, extra: Row, requests: list[PciRequest]) -
 
 def _convert_devices(server: NovaServer, swap_mb: int) -> list[Row]:
     rows = list(server.rows["block_device_mapping"])
+    rows = rows if server.is_deleted else guest_features.name_ephemeral_disks(server.instance, rows)
     if swap_mb and not server.is_deleted and not any(row.get("guest_format") == "swap" for row in rows):
         swap = {"id": "swap", "guest_format": "swap", "volume_size": swap_mb, "boot_index": -1, "device_type": "disk"}
         rows.append(swap | {"device_name": server.instance["default_swap_device"], "delete_on_termination": True})
