@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kilonova.takeover import repairs
+from kilonova.takeover.guest_features import LOCAL_DISK, build_local_disk
 from kilonova.takeover.neighbours import CinderCache
 from kilonova.takeover.repairs import ServerRepairs
 from kilonova.takeover.rows import Row, group_by
@@ -57,15 +58,16 @@ def _may_be_needed(row: Row, guest: GuestFacts | None, *, is_shown: bool, may_ha
 
 
 def _repair_ephemeral(server: NovaServer, rows: list[Row], guest: GuestFacts, notes: ServerRepairs) -> list[Row]:
-    """Give the ephemeral disks the device names that they have. Kilonova numbers their files in that order."""
+    """Give the ephemeral disks the device names that they have. Nova numbers their files in the order of the rows."""
     targets = [target for name, target in sorted(guest.local_disks.items()) if name.startswith("disk.eph")]
     mapped = [row for row in rows if _is_ephemeral(row)]
+    if (target := guest.local_disks.get(LOCAL_DISK)) and not mapped:
+        return [*rows, build_local_disk(server.instance, f"/dev/{target}")]
     if len(targets) == 1 and not mapped and server.instance["ephemeral_gb"]:
         mapped = [{"id": "ephemeral", "volume_size": server.instance["ephemeral_gb"], "delete_on_termination": True}]
         rows = [*rows, *mapped]
     elif len(targets) != len(mapped):
         return rows
-    mapped.sort(key=lambda row: row.get("device_name") or "")
     corrected = {
         row["id"]: f"/dev/{target}"
         for row, target in zip(mapped, targets, strict=True)

@@ -24,15 +24,18 @@ def name_ephemeral_disks(instance: Row, devices: Sequence[Row]) -> list[Row]:
     ephemeral = list(filter(_is_ephemeral, devices))
     if not ephemeral:
         device = instance["default_ephemeral_device"]
-        is_free = device and device not in (row["device_name"] for row in devices)
-        if not (instance["ephemeral_gb"] and instance["host"] and is_free):
-            return list(devices)
-        local = {"id": LOCAL_DISK, "file_name": LOCAL_DISK, "device_name": device, "device_type": "disk"}
-        sizes = {"volume_size": instance["ephemeral_gb"], "boot_index": -1, "delete_on_termination": True}
-        return [*devices, local | sizes | {"guest_format": None}]
-    if ephemeral == sorted(ephemeral, key=lambda row: row["device_name"] or ""):
+        is_free = device and device not in (row.get("device_name") for row in devices)
+        has_disk = instance["ephemeral_gb"] and instance["host"] and is_free
+        return [*devices, build_local_disk(instance, device)] if has_disk else list(devices)
+    if ephemeral == sorted(ephemeral, key=lambda row: row.get("device_name") or ""):
         return list(devices)
     return [row | {"file_name": f"disk.eph{ephemeral.index(row)}"} if row in ephemeral else row for row in devices]
+
+
+def build_local_disk(instance: Row, device: str) -> Row:
+    """Return the block device mapping of a server's `disk.local`."""
+    names = {"id": LOCAL_DISK, "file_name": LOCAL_DISK, "device_name": device, "device_type": "disk"}
+    return names | {"volume_size": instance["ephemeral_gb"] or 1, "boot_index": -1, "delete_on_termination": True}
 
 
 def convert_for_nova(instance: Row, devices: Sequence[Row]) -> tuple[Row, list[Row]]:
@@ -51,5 +54,5 @@ def convert_for_nova(instance: Row, devices: Sequence[Row]) -> tuple[Row, list[R
 
 
 def _is_ephemeral(row: Row) -> bool:
-    kinds = row.get("source_type"), row.get("destination_type")
-    return kinds == ("blank", "local") and row["guest_format"] != "swap" and not row.get("no_device")
+    kinds = row.get("source_type") or "blank", row.get("destination_type") or "local"
+    return kinds == ("blank", "local") and row.get("guest_format") != "swap" and not row.get("no_device")
