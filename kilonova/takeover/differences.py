@@ -110,6 +110,11 @@ EXPLANATIONS: Final = (
         "A suspended guest has the power state 7, and with Nova 4.",
         lambda nova, kilonova: (nova, kilonova) == (states.SHUTDOWN, states.POWER_SUSPENDED),
     ),
+    Explanation(
+        "network_data.json.links.mtu",
+        "Nova leaves the MTU to a network's DHCP agent, and Kilonova also states it.",
+        lambda nova, kilonova: nova is None and isinstance(kilonova, int),
+    ),
     Explanation("meta_data.json.random_seed", "It is new in each response."),
     Explanation(
         "ec2/meta-data/ami-manifest-path",

@@ -3,7 +3,7 @@
 import pytest
 
 from kilonova.bus.guest import Disk
-from kilonova.takeover import guest_features
+from kilonova.takeover import differences, guest_features
 from kilonova.virt.libvirt.storage import disks
 from tests.unit.virt.libvirt.sample_domains import guest
 
@@ -35,6 +35,11 @@ def test_the_disk_that_a_resize_has_added_has_a_mapping_only_in_kilonova(nova, k
         "SELECT ephemeral_gb, default_ephemeral_device FROM instances WHERE uuid = :id",
     ):
         assert new_nova.sql("nova", statement, id=server) == nova.sql("nova", statement, id=server)
+
+
+def test_only_a_missing_mtu_of_nova_is_expected_in_the_network_data():
+    found = (differences.Difference("server", "network_data.json.links.mtu", nova, 1450) for nova in (None, 1500))
+    assert [differences.explain(difference) is None for difference in found] == [False, True]
 
 
 @pytest.mark.parametrize("change", [{"host": None}, {"ephemeral_gb": 0}, {"default_ephemeral_device": "/dev/vda"}])
