@@ -96,17 +96,15 @@ def adopt_if_due(conf: Any, directory: Path) -> None:
     """Adopt a host of Nova before its agent starts. Raises ConfigError, AdoptionRefused, and Unavailable to retry."""
     host = connect_for_changes(conf, directory)
     with closing(host.connection):
-        if adoption.is_due(host, is_first_start=not (directory / _STATE_FILE).exists()):
+        is_first = not (directory / _STATE_FILE).exists()
+        if adoption.is_due(host, is_first_start=is_first):
             with closing(open_bus(conf)) as bus:
                 bus.connect()
-                adoption.adopt(host, directory, partial(bus.call, adopt_host), _get_share_address(conf))
+                ask, address = partial(bus.call, adopt_host), conf.my_shared_fs_storage_ip or conf.my_block_storage_ip
+                adoption.adopt(host, directory, ask, share_address=address, is_first_start=is_first)
             if AdoptedHost.find(directory):  # nova-compute may have changed the host's provider in Placement
                 with closing(AgentState(directory)) as state:
                     state.delete_fingerprints("provider", [host.name])
-
-
-def _get_share_address(conf: Any) -> str | None:
-    return conf.my_shared_fs_storage_ip or conf.my_block_storage_ip or None
 
 
 def _delete_agent_state(directory: Path) -> None:

@@ -33,6 +33,7 @@ class Takeover:
     def __init__(self, hosts, driver, state):
         self.hosts, self.state, self.specs, self.reasons = hosts, state, {}, None
         self._host = replace(driver.hypervisor(HOST), node_uuid=ids.new_uuid())
+        AdoptedHost.create(state, "node", self._host.node_uuid)
 
     @property
     def host(self):
@@ -205,12 +206,12 @@ def tpm_spec(hosts, takeover):
 
 @pytest.mark.parametrize("is_adopted", [True, False])
 def test_nova_finds_the_key_of_a_tpm_that_kilonova_has_created(takeover, tpm_spec, is_adopted):
-    if is_adopted:
-        AdoptedHost.create(takeover.state, "node", ids.new_uuid())
+    if not is_adopted:
+        takeover.host.adopted.delete()
     (domain,) = takeover.boot(tpm_spec)
     with takeover.open_driver() as driver:
         key = driver.choices(HOST, tpm_spec.uuid)["vtpm_secret_uuid"]
-    assert bool(release.find_obstacles(takeover.host)[1]) != is_adopted
+    assert any("key of its TPM" in row.problem for row in release.find_obstacles(takeover.host)[1]) != is_adopted
     domain.managedSave()
     takeover.give_back()
     connection = takeover.host.connection.get()
@@ -226,7 +227,6 @@ def test_nova_finds_the_key_of_a_tpm_that_kilonova_has_created(takeover, tpm_spe
 
 
 def test_the_secret_of_a_guest_that_is_set_aside_is_not_swept(takeover, tpm_spec):
-    AdoptedHost.create(takeover.state, "node", ids.new_uuid())
     takeover.boot(tpm_spec)
     takeover.give_back()
     takeover.specs.clear()

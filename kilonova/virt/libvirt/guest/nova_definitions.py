@@ -44,6 +44,14 @@ def _convert_saved(domain: Domain, definition: ET.Element) -> None:
         domain.managedSaveDefineXML(to_text(saved))
 
 
+def delete_saved_record(domain: Domain) -> None:
+    """Remove Kilonova's record from the XML with which a suspended domain resumes."""
+    saved = ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE))
+    if (record := saved.find(_RECORD)) is not None:
+        next(saved.iterfind("metadata")).remove(record)
+        domain.managedSaveDefineXML(to_text(saved))
+
+
 def _use_own_taps(xml: ET.Element) -> bool:
     changed = False
     for interface in xml.iterfind("devices/interface[target]"):

@@ -74,8 +74,9 @@ def get_key_id(host: Hypervisor, spec: GuestSpec) -> str | None:
 
 def adopt(host: Hypervisor, spec: GuestSpec, secret: str) -> None:
     """Record the key of a TPM that nova-compute has created. secret: its id, in the key manager and in libvirt."""
-    _write_key(host.get_directory(spec.uuid), _Key(secret, get_security(spec) == "deployment", None, for_nova=True))
-    guest_secrets.adopt(host, spec.uuid, guest_secrets.TPM)
+    if secret != guest_secrets.get_uuid(spec.uuid, guest_secrets.TPM):  # else Kilonova has created it
+        _write_key(host.get_directory(spec.uuid), _Key(secret, get_security(spec) == "deployment", None, for_nova=True))
+        guest_secrets.adopt(host, spec.uuid, guest_secrets.TPM)
 
 
 def convert_for_nova(host: Hypervisor, spec: GuestSpec) -> None:

@@ -10,6 +10,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
+from kilonova.bus.guest import GuestSpec
 from kilonova.core.numa import cpus
 from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
@@ -57,11 +58,17 @@ def list_taps(xml: ET.Element) -> frozenset[str]:
     return frozenset(target.attrib["dev"] for target in targets)
 
 
-def read_resources(xml: ET.Element, mdevs: tuple[MediatedDevice, ...]) -> DedicatedResources | None:
-    """Return the NUMA cells and the devices of the host that a domain names."""
+def read_resources(
+    xml: ET.Element, mdevs: tuple[MediatedDevice, ...], spec: GuestSpec | None = None
+) -> DedicatedResources | None:
+    """Return the NUMA cells and the devices of the host that a domain names.
+
+    spec: that of its server, which also has idle sibling threads, and the devices of a suspended guest's ports.
+    """
     cells = tuple(_read_cell(xml, node) for node in xml.iterfind("numatune/memnode"))
-    topology = dump_guest(GuestTopology(cells)) if cells else ""
-    addresses = tuple(format_pci_address(row) for row in xml.iterfind("devices/*/source/address[@function]"))
+    topology = (spec.numa_topology if spec else "") or (dump_guest(GuestTopology(cells)) if cells else "")
+    named = map(format_pci_address, xml.iterfind("devices/*/source/address[@function]"))
+    addresses = tuple(sorted({*named, *(vif.pci_slot for vif in (spec.vifs if spec else ()))} - {""}))
     if not (topology or addresses or mdevs):
         return None
     return DedicatedResources(xml.findtext("uuid", ""), topology, addresses, mdevs=mdevs)

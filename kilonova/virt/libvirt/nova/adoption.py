@@ -21,7 +21,7 @@ from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import device_paths, domains, tpm_encryption
+from kilonova.virt.libvirt.guest import device_paths, domains, nova_definitions, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import compute_id, guest_secrets, nova_domains, resources, set_aside
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
@@ -75,18 +75,25 @@ def is_due(host: Hypervisor, *, is_first_start: bool) -> bool:
 
 
 def adopt(
-    host: Hypervisor, state_path: Path, ask: Callable[[AdoptHost], Adoption], share_address: str | None = None
+    host: Hypervisor,
+    state_path: Path,
+    ask: Callable[[AdoptHost], Adoption],
+    *,
+    share_address: str | None = None,
+    is_first_start: bool = True,
 ) -> None:
     """Adopt the host, if it was imported from Nova. Raises AdoptionRefused, GuestFailed, and the errors of `ask`.
 
     share_address: the address from which the host mounts shares.
+    is_first_start: the host has no state of an agent. A record in a domain has then come with one of Nova's moves.
     """
     node_uuid = host.node_uuid or compute_id.derive(host.name)
     if not _check_host(host, ask(AdoptHost(host.name, node_uuid))):
         return
     with errors.translate(host.name):
         found = nova_domains.list_domains(host)
-        is_changed = host.adopted.is_permanent if host.adopted else any(is_ours for _, is_ours in found)
+        has_own_guests = not is_first_start and any(is_ours for _, is_ours in found)
+        is_changed = host.adopted.is_permanent if host.adopted else has_own_guests
         guests = _inspect(host, found, is_changed=is_changed)
     choices = {uuid: guest.facts.choices for uuid, guest in guests.items()}
     reply = ask(AdoptHost(host.name, node_uuid, choices, share_address=share_address))
@@ -136,6 +143,8 @@ def forget_guest(host: Hypervisor, domain: Domain) -> None:
     directory = host.get_directory(domain.UUIDString())
     if directory.owner == host.name:
         ownership.forget(host, directory)
+    if domain.hasManagedSaveImage():
+        nova_definitions.delete_saved_record(domain)
     if domains.find(host, directory.server) is not None:
         domains.set_record(domain, None)
     if directory.owner == host.name:
@@ -246,7 +255,7 @@ def _describe(guest: _Candidate, spec: GuestSpec | None, *, has_server: bool) ->
         int(xml.findtext("vcpu", "0")) if is_counted else 0,
         int(xml.findtext("memory", "0")) // 1024 if is_counted else 0,
         spec.root_gb + spec.ephemeral_gb if spec else 0,
-        set_aside.read_resources(xml, guest.facts.mdevs) if is_counted else None,
+        set_aside.read_resources(xml, guest.facts.mdevs, spec) if is_counted else None,
         set_aside.list_paths(xml),
         frozenset(filter(None, map(domains.get_volume_id, xml.iterfind("devices/disk"))))
         if is_counted

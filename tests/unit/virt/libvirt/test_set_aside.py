@@ -70,6 +70,11 @@ def test_its_cpus_pages_and_devices_stay_accounted_for(tmp_path, monkeypatch):
     )
 
 
+def test_the_device_of_a_port_counts_although_nova_has_detached_it_for_a_suspend():
+    spec = guest({}, vifs=(Vif("port", vnic_type="direct", profile={"pci_slot": "0000:82:00.2"}), Vif("other")))
+    assert set_aside.read_resources(ET.Element("domain"), (), spec).pci_devices == ("0000:82:00.2",)
+
+
 @pytest.mark.parametrize(("used", "unmounted"), [("/file", []), ("", []), ("-other/file", ["umount"])])
 def test_an_export_that_it_uses_stays_mounted(tmp_path, monkeypatch, used, unmounted):
     share, host = Share("id", "tag", "NFS", "filer:/export"), replace(HOST, instances_path=tmp_path / "instances")
