@@ -49,6 +49,14 @@ class Guest:
     def resume(self):
         self.server.act("resume")
 
+    def stop_and_start(self):
+        self.server.act("os-stop", then="SHUTOFF")
+        self.start()
+
+    def suspend_and_resume(self):
+        self.server.act("suspend", then="SUSPENDED")
+        self.resume()
+
     def hard_reboot(self):
         self.server.act("reboot", {"type": "HARD"})
         self.server.booted()

@@ -4,15 +4,15 @@ The tests run in order: each starts with the Nova that the one before has left.
 """
 
 import os
-from contextlib import ExitStack
 
 import pytest
 
 from tests.openstack import ceph
-from tests.openstack.access import ETC, HOSTS, control, wait_long
+from tests.openstack.access import wait_long
 from tests.openstack.project import new_project
 from tests.takeover import guests, two_hosts
 from tests.takeover.deployment import Kilonova, checksum_databases
+from tests.takeover.two_hosts import give_back, take_over
 
 OPERATIONS = ("migrate_live", "snapshot", "hard_reboot", "resize")
 """The first two meet the domain as the other service has defined it."""
@@ -28,30 +28,6 @@ def project(tmp_path):
 
 def checksum_nova(name):
     return checksum_databases(name, f"{name}_api", f"{name}_cell0")
-
-
-def take_over(kilonova, running):
-    """Switch, while a connection to each guest is open."""
-    assert two_hosts.copy_and_compare(kilonova)["compared"]["server"] >= len(running)
-    processes = [guest.get_process() for guest in running]
-    with ExitStack() as stack:
-        connections = [stack.enter_context(guest.connected()) for guest in running]
-        print("Nova to Kilonova: no reads for {:.0f} s, no writes for {:.0f} s".format(*two_hosts.switch(kilonova)))
-        for host in HOSTS:
-            two_hosts.adopt(kilonova, host)
-            for echo in connections:
-                echo()
-    assert [guest.get_process() for guest in running] == processes
-
-
-def give_back(kilonova, project, running, name):
-    processes = [guest.get_process() for guest in running]
-    with ExitStack() as stack:
-        connections = [stack.enter_context(guest.connected()) for guest in running]
-        print(f"Kilonova to Nova: no API for {two_hosts.go_back(kilonova, project.admin, name):.0f} s")
-        for echo in connections:
-            echo()
-    assert [guest.get_process() for guest in running] == processes
 
 
 def delete_and_keep_own_port(project, guest):
@@ -105,9 +81,7 @@ def test_guests_with_files_a_volume_and_uefi_while_placement_stays(project):
 
 
 def test_guests_with_disks_in_ceph_while_placement_is_replaced(project, tmp_path):
-    (ETC / "compute.conf").write_text(ceph.OPTIONS)
-    control("stop", "nova-compute1", "nova-compute2")
-    two_hosts.start_nova(project.admin, "nova", placement=False)
+    two_hosts.restart_nova_compute(project.admin, ceph.OPTIONS)
     project.tiny = ceph.upload(project.member, ceph.write_raw_tiny(tmp_path / "tiny.raw"))
     running = guests.boot(project, ["disks"])
     root = ceph.get_root_id(running[0].server)

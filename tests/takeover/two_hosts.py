@@ -2,6 +2,7 @@
 
 import json
 import time
+from contextlib import ExitStack, contextmanager
 from uuid import uuid4
 
 from tests.openstack.access import ETC, HOSTS, await_heartbeats, control, wait_long
@@ -96,3 +97,46 @@ def assert_nova_compute_is_locked_out(host):
     control("start", "nova-conductor", name)
     wait_long(lambda: "Unable to parse UUID" in log.read_text().rpartition("== started")[2], explain=log.read_text)
     control("stop", "nova-conductor", name)
+
+
+def take_over(kilonova, running, before_agents=lambda: None):
+    """Switch, while a connection to each guest is open."""
+    assert copy_and_compare(kilonova)["compared"]["server"] >= len(running)
+    processes = [guest.get_process() for guest in running]
+    with ExitStack() as stack:
+        connections = [stack.enter_context(guest.connected()) for guest in running]
+        print("Nova to Kilonova: no reads for {:.0f} s, no writes for {:.0f} s".format(*switch(kilonova)))
+        before_agents()
+        for host in HOSTS:
+            adopt(kilonova, host)
+            for echo in connections:
+                echo()
+    assert [guest.get_process() for guest in running] == processes
+
+
+def give_back(kilonova, project, running, name):
+    processes = [guest.get_process() for guest in running]
+    with ExitStack() as stack:
+        connections = [stack.enter_context(guest.connected()) for guest in running]
+        print(f"Kilonova to Nova: no API for {go_back(kilonova, project.admin, name):.0f} s")
+        for echo in connections:
+            echo()
+    assert [guest.get_process() for guest in running] == processes
+
+
+def restart_nova_compute(admin, options):
+    """Restart both hosts' nova-compute with more options, given as the text of a configuration file."""
+    (ETC / "compute.conf").write_text(options)
+    control("stop", "nova-compute1", "nova-compute2")
+    start_nova(admin, "nova", placement=False)
+
+
+@contextmanager
+def without_options():
+    """Remove the options of `restart_nova_compute` from the hosts' files. nova-compute gets them at its next start."""
+    options = (ETC / "compute.conf").read_text()
+    (ETC / "compute.conf").write_text("")
+    for host in HOSTS:
+        control("call", "configure_nova_host", host[-1])
+    yield
+    (ETC / "compute.conf").write_text(options)

@@ -1,41 +1,16 @@
 # shellcheck shell=bash
 # The variant that resembles a cloud of kolla-ansible. These functions replace those of the same names.
 #
-# Neutron's Open vSwitch agent replaces OVN, with the iptables firewall and hybrid plugging on host1 and the openvswitch
-# firewall on host2. Kilonova's agents run as the user kilonova and reach libvirt over TCP with SASL. Consoles use TLS.
+# Neutron's Open vSwitch agent replaces OVN. Kilonova's agents run as the user kilonova and reach libvirt over TCP with
+# SASL. Consoles use TLS.
+
+# shellcheck source=/dev/null
+. "$SETUP/ovs-agents.sh"
 
 AGENT_HOME=/var/lib/kilonova-compute
-PACKAGES+=(sudo sasl2-bin libsasl2-modules conntrack dnsmasq-base dnsmasq-utils iptables ebtables iputils-arping ovmf swtpm swtpm-tools)
+PACKAGES+=(sudo sasl2-bin libsasl2-modules ovmf swtpm swtpm-tools)
 AS_AGENT=(setpriv --reuid kilonova --regid kilonova --init-groups env "HOME=$AGENT_HOME" "PATH=$SYSTEM_PATH")
 LIBVIRTD=(env SASL_CONF_PATH=/etc/libvirt/sasl2 libvirtd --listen)
-
-up_ovn() { :; }
-
-up_neutron() {
-    configure neutron neutron.conf kolla/neutron.conf every-service.conf
-    once neutron-tables neutron-db-manage --config-file "$ETC/neutron.conf" upgrade heads
-    serve neutron 9696 neutron.conf neutron.wsgi.api:application
-    await_rabbitmq
-    start neutron-rpc controller neutron-rpc-server --config-file "$ETC/neutron.conf"
-    await_api neutron http://controller:9696
-    await_keystone
-    await has_neutron_agents
-    populate networks
-    ready Neutron
-}
-
-has_neutron_agents() { [ "$(sql -N neutron -e 'SELECT COUNT(*) FROM agents')" = 5 ]; }
-
-up_network_agents() { # up_network_agents NUMBER
-    local host=host$1 name firewalls=(iptables_hybrid openvswitch) config=$ETC/host$1-neutron.conf
-    render neutron kolla/neutron-agents.conf | sed "s/@NUMBER@/$1/; s/@FIREWALL@/${firewalls[$1 - 1]}/" >"$config"
-    await test -e "$STATE/done/neutron-tables"
-    await curl --silent http://controller:9696 # an agent would lose its first requests
-    start "$host-openvswitch" "$host" neutron-openvswitch-agent --config-file "$config"
-    [ "$1" = 1 ] || return 0
-    await_process "$host-openvswitch" on "$host" ovs-vsctl br-exists br-tun
-    for name in dhcp l3 metadata; do start "$host-$name" "$host" "neutron-$name-agent" --config-file "$config"; done
-}
 
 make_certificate() { # make_certificate PREFIX NAME PURPOSE: writes PREFIX-cert.pem and PREFIX-key.pem
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 -subj "/CN=$2" \

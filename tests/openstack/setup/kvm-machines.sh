@@ -15,6 +15,7 @@ CPU=EPYC,+svm,+npt,-avx,-avx2,-fma,-f16c,-smap,-smep # without features that are
 # The emulator translates code anew at each new address, and a busy machine makes sound timers look broken.
 KERNEL_OPTIONS='root=/dev/vda rw console=ttyS0 loglevel=4 net.ifnames=0 mitigations=off norandmaps nokaslr init_on_alloc=0'
 KERNEL_OPTIONS+=' tsc=reliable no_timer_check nowatchdog cryptomgr.notests systemd.default_timeout_start_sec=600'
+SHARED_FOLDERS=() # of the controller, which the machines can mount; see takeover-kvm.sh
 
 on() { # on MACHINE COMMAND...
     local command=("${@:2}")
@@ -45,6 +46,9 @@ boot() { # boot MACHINE NUMBER KERNEL_OPTIONS QEMU_OPTION...
         cards+=(-netdev "tap,id=$network,ifname=$network$n,script=no,downscript=no")
         cards+=(-device "virtio-net-pci,netdev=$network,romfile=,mac=52:54:00:00:0$((index++)):0$n")
     done
+    for index in "${!SHARED_FOLDERS[@]}"; do
+        cards+=(-virtfs "local,path=${SHARED_FOLDERS[index]},mount_tag=folder$index,security_model=none,readonly=on")
+    done
     [ -e "$disk" ] || qemu-img create -q -f qcow2 -F raw -b "$IMAGE/disk" "$disk"
     start "$name" controller "${EMULATOR[@]}" -nodefaults -display none -accel tcg,tb-size=768 -machine q35 \
         -uuid "00000000-0000-4000-8000-00000000000$n" -kernel "$IMAGE/kernel" -initrd "$IMAGE/ramdisk" \
@@ -58,6 +62,15 @@ boot() { # boot MACHINE NUMBER KERNEL_OPTIONS QEMU_OPTION...
 
 mount_openstack() { # mount_openstack MACHINE: for the programs of Cinder and Neutron that run on it
     on "$1" sh -c "mountpoint -q $VENV || mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000,X-mount.mkdir openstack $VENV"
+}
+
+mount_shared_folders() { # mount_shared_folders MACHINE: only the first is cached, so the others may change
+    local index folder cache=loose
+    for index in "${!SHARED_FOLDERS[@]}"; do
+        folder=${SHARED_FOLDERS[index]}
+        on "$1" sh -c "mountpoint -q $folder || mount -t 9p -o ro,trans=virtio,cache=$cache,msize=512000,X-mount.mkdir folder$index $folder"
+        cache=none
+    done
 }
 
 # host1 has the newer CPU, huge pages, devices to pass through, and a second core for pinned guests. That core is offline

@@ -5,6 +5,8 @@
 PACKAGES+=(ovmf genisoimage)
 GLANCE_TEMPLATES=(takeover/glance.conf)
 NEUTRON_TEMPLATES=(takeover/neutron.conf)
+NOVA_TEMPLATES=() # see takeover-kvm.sh
+APPLICATIONS=({nova.wsgi.{osapi_compute,metadata},placement.wsgi.api}:application) # see takeover-29.sh
 
 install_variant() {
     install_services nova
@@ -14,7 +16,7 @@ install_variant() {
 make_nova_databases() { # make_nova_databases NAME: with empty tables, and etc/NAME.conf and etc/NAME-placement.conf for them
     local database manage=("$NOVA_VENV/bin/nova-manage" --config-file "$ETC/$1.conf")
     mkdir -p "$STATE"/state/{nova,placement}
-    render nova takeover/nova.conf every-service.conf | sed "s|@controller/nova|@controller/$1|" >"$ETC/$1.conf"
+    render nova takeover/nova.conf every-service.conf "${NOVA_TEMPLATES[@]}" | sed "s|@controller/nova|@controller/$1|" >"$ETC/$1.conf"
     render placement nova/placement.conf every-service.conf | sed "s|@controller/placement|@controller/$1_placement|" \
         >"$ETC/$1-placement.conf"
     for database in "$1"{,_api,_cell0,_placement}; do create_database "$database"; done
@@ -27,15 +29,20 @@ make_nova_databases() { # make_nova_databases NAME: with empty tables, and etc/N
 
 configure_nova_host() { # configure_nova_host NUMBER: etc/compute.conf, if somebody has written it, is appended
     {
-        render nova takeover/nova.conf every-service.conf takeover/compute.conf |
+        render nova takeover/nova.conf every-service.conf takeover/compute.conf "${NOVA_TEMPLATES[@]}" |
             sed "/^connection = /d; \|^state_path = $STATE|d; s|@NUMBER@|$1|; s|@NOVA_VENV@|$NOVA_VENV|"
         cat "$ETC/compute.conf" 2>/dev/null || true
     } >"$ETC/nova-compute$1.conf"
 }
 
+prepare_nova_host() { # prepare_nova_host NUMBER
+    await test -e "$STATE/done/host$1-secret"
+    on "host$1" install -d -m 0755 /var/lib/nova/instances /var/lib/libvirt/qemu/nvram
+}
+
 start_placement() { # start_placement NAME: on the databases of this name
     cp "$ETC/$1-placement.conf" "$ETC/placement.conf"
-    serve_nova placement 8778 placement placement.wsgi.api:application
+    serve_nova placement 8778 placement "${APPLICATIONS[2]}"
     await_api placement http://controller:8778
 }
 
@@ -45,12 +52,11 @@ start_nova() { # start_nova NAME: on the databases of this name
     for name in nova-conductor nova-scheduler; do
         start $name controller "$NOVA_VENV/bin/$name" --config-file "$ETC/nova.conf"
     done
-    serve_nova nova-api 8774 nova nova.wsgi.osapi_compute:application
-    serve_nova nova-metadata 8775 nova nova.wsgi.metadata:application
+    serve_nova nova-api 8774 nova "${APPLICATIONS[0]}"
+    serve_nova nova-metadata 8775 nova "${APPLICATIONS[1]}"
     for n in 1 2; do
-        await test -e "$STATE/done/host$n-secret"
         configure_nova_host $n
-        on host$n install -d -m 0755 /var/lib/nova/instances /var/lib/libvirt/qemu/nvram
+        prepare_nova_host $n
         start nova-compute$n host$n "$NOVA_VENV/bin/python" "$DRIVERS/nova-compute" --config-file "$ETC/nova-compute$n.conf"
     done
     await_api nova-api http://controller:8774

@@ -1,0 +1,1 @@
+"compute:servers:create:requested_destination": "role:member"
