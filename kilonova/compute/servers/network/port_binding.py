@@ -161,13 +161,18 @@ def sync_bindings(api: ApiContext, server: Server, port: str) -> None:
 
     Raises PortNotFound.
     """
-    status_by_host = {binding["host"]: binding["status"] for binding in api.network.list_bindings(port)}
+    bindings = api.network.list_bindings(port)
+    status_by_host = {binding["host"]: binding["status"] for binding in bindings}
     own_status = status_by_host.pop(server.host, None)
     if own_status == "INACTIVE":
         api.network.activate_binding(port, server.host or "")
     for host, status in status_by_host.items():
         if own_status or status == "INACTIVE":  # Neutron cannot update a port that has no binding at all
             api.network.delete_binding(port, host)
+    if any("ovs_hybrid_plug" in (binding.get("vif_details") or {}) for binding in bindings):  # true or false
+        # Only an update tells Neutron's Open vSwitch agent that a binding is gone. Until then it takes the port for
+        # migrating, and does not connect it when its guest restarts.
+        api.network.update_port(port, {})
 
 
 def _omit_keys(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
