@@ -5,3 +5,5 @@ for part in takeover ovs-agents; do
     # shellcheck source=/dev/null
     . "$SETUP/$part.sh"
 done
+
+NOVA_TEMPLATES=(takeover/ovs.conf)
