@@ -80,7 +80,7 @@ def describe(guest):
 
 
 def list_set_aside(kilonova):
-    return {uuid for (uuid,) in sql(f"SELECT instance_uuid FROM {kilonova.name}_cell1.set_aside_guests")}
+    return {uuid for (uuid,) in sql(f"SELECT guest_uuid FROM {kilonova.name}_cell1.set_aside_guests")}
 
 
 def test_guests_that_cannot_be_adopted_are_set_aside_while_their_host_serves_the_others(kilonova, project, luks):

@@ -10,7 +10,7 @@ set_aside_guests = sa.Table(
     metadata,
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("host", sa.String(255), nullable=False),
-    sa.Column("instance_uuid", Uuid, nullable=False),
+    sa.Column("guest_uuid", Uuid, nullable=False),
     sa.Column("reason", LongText, nullable=False),  # with the remedy
-    sa.UniqueConstraint("instance_uuid", "host", name="set_aside_guests_guest"),
+    sa.UniqueConstraint("guest_uuid", "host", name="set_aside_guests_guest"),
 )

@@ -22,7 +22,7 @@ _CHUNK = 500
 _I, _W = cell_schema.instances.c, cell_schema.workflows.c
 _HAS_WORKFLOW = sa.exists().where(_W.subject == _I.uuid, _W.state.in_((*LIVE, HELD)))
 _G = cell_schema.set_aside_guests.c
-_IS_SET_ASIDE = sa.exists().where(_G.instance_uuid == _I.uuid, sa.or_(_G.host == _I.host, _I.deleted == sa.true()))
+_IS_SET_ASIDE = sa.exists().where(_G.guest_uuid == _I.uuid, sa.or_(_G.host == _I.host, _I.deleted == sa.true()))
 _IS_ATTENDED = sa.or_(_HAS_WORKFLOW, _IS_SET_ASIDE)
 _SERVER_STATES = sa.select(
     _I.uuid, _I.host, _I.deleted, _I.vm_state, _IS_ATTENDED.label("attended"), _I.deleted_at

@@ -29,9 +29,9 @@ _NODE = sa.select(compute_nodes.c.host, compute_nodes.c.hypervisor_hostname).whe
     compute_nodes.c.uuid == sa.bindparam("b_uuid")
 )
 _G = set_aside_guests.c
-_SET_ASIDE = sa.select(_G.host, _G.instance_uuid, _G.reason).order_by(_G.host, _G.instance_uuid)
+_SET_ASIDE = sa.select(_G.host, _G.guest_uuid, _G.reason).order_by(_G.host, _G.guest_uuid)
 _SET_ASIDE_ON_HOST = _SET_ASIDE.where(_G.host == sa.bindparam("b_host"))
-_REASON = sa.select(_G.reason).where(_G.host == sa.bindparam("b_host"), _G.instance_uuid == sa.bindparam("b_uuid"))
+_REASON = sa.select(_G.reason).where(_G.host == sa.bindparam("b_host"), _G.guest_uuid == sa.bindparam("b_uuid"))
 _DELETE_SET_ASIDE = set_aside_guests.delete().where(_G.host == sa.bindparam("b_host"))
 _INSERT_SET_ASIDE = set_aside_guests.insert()
 
@@ -112,8 +112,8 @@ def find_set_aside(cell: Database, host: str, uuid: str) -> str | None:
 
 def replace_set_aside(connection: Connection, host: str, reasons: Mapping[str, str]) -> set[str]:
     """Store the guests that a host has set aside, given by UUID, and return those that it had set aside before."""
-    before = {row.instance_uuid for row in connection.execute(_SET_ASIDE_ON_HOST, {"b_host": host})}
+    before = {row.guest_uuid for row in connection.execute(_SET_ASIDE_ON_HOST, {"b_host": host})}
     connection.execute(_DELETE_SET_ASIDE, {"b_host": host})
-    if rows := [{"host": host, "instance_uuid": uuid, "reason": reason} for uuid, reason in reasons.items()]:
+    if rows := [{"host": host, "guest_uuid": uuid, "reason": reason} for uuid, reason in reasons.items()]:
         connection.execute(_INSERT_SET_ASIDE, rows)
     return before

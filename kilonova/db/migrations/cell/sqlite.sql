@@ -354,10 +354,10 @@ CREATE INDEX ix_services_agent ON services (agent);
 CREATE TABLE set_aside_guests (
 	id INTEGER NOT NULL,
 	host VARCHAR(255) NOT NULL,
-	instance_uuid VARCHAR(36) NOT NULL,
+	guest_uuid VARCHAR(36) NOT NULL,
 	reason TEXT NOT NULL,
 	CONSTRAINT pk_set_aside_guests PRIMARY KEY (id),
-	CONSTRAINT set_aside_guests_guest UNIQUE (instance_uuid, host)
+	CONSTRAINT set_aside_guests_guest UNIQUE (guest_uuid, host)
 );
 CREATE TABLE share_mapping (
 	id INTEGER NOT NULL,

@@ -16,9 +16,9 @@ def upgrade() -> None:
         "set_aside_guests",
         sa.Column("id", sa.Integer(), autoincrement=True, nullable=False),
         sa.Column("host", sa.String(length=255), nullable=False),
-        sa.Column("instance_uuid", types.Uuid, nullable=False),
+        sa.Column("guest_uuid", types.Uuid, nullable=False),
         sa.Column("reason", types.LongText, nullable=False),
         sa.PrimaryKeyConstraint("id", name=op.f("pk_set_aside_guests")),
-        sa.UniqueConstraint("instance_uuid", "host", name="set_aside_guests_guest"),
+        sa.UniqueConstraint("guest_uuid", "host", name="set_aside_guests_guest"),
     )
     op.add_column("block_device_mapping", sa.Column("file_name", sa.String(length=32), nullable=True))
