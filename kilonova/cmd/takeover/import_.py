@@ -70,6 +70,9 @@ def _describe(cells: Cells) -> Iterator[str]:
         awaited = last_pass.list_awaited_hosts(cells)
         for host, adopted in sorted(last_pass.list_hosts(cells).items()):
             yield f"{host}: {'adopted' if adopted else 'not adopted' if host in awaited else 'not adopted, set aside'}"
+        for cell in cells:
+            for host, guest, reason in takeover.list_set_aside(cell.database):
+                yield f"Guest {guest} on {host} is set aside: {reason}"
     if phase is not None:
         yield way_back.describe(cells)
 
