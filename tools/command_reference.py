@@ -41,7 +41,8 @@ def _render_command(words: str, summary: str, parser: argparse.ArgumentParser) -
 
 def _format_argument(action: argparse.Action) -> str:
     choices = "{" + ",".join(map(str, action.choices)) + "}" if action.choices else None
-    value = str(action.metavar or choices or action.dest.upper())
+    names = " ".join(action.metavar) if isinstance(action.metavar, tuple) else action.metavar
+    value = str(names or choices or action.dest.upper())
     flags = ", ".join(action.option_strings)
     return flags if action.nargs == 0 else f"{flags} {value}".strip()
 

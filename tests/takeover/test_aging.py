@@ -64,10 +64,10 @@ def start_run(seed, names, nova, kilonova):
     return SeedRun(cloud, applied, nova, partial(import_without_changes, nova, kilonova))
 
 
-def compare(run, kilonova):
+def compare(run, kilonova, *options):
     """Reach Nova's APIs through relays, whose end stands for the stop that the last pass requires."""
     with Relay("controller", NOVA_PORTS[0]) as api, Relay("controller", NOVA_PORTS[1]) as metadata:
-        urls = ("--nova", f"http://127.0.0.1:{api.port}/v2.1", f"http://127.0.0.1:{metadata.port}", "--kilonova", *URLS)
+        urls = ("--nova", f"http://127.0.0.1:{api.port}/v2.1", f"http://127.0.0.1:{metadata.port}", *options)
         code, result = kilonova.run_import("compare", *urls)
         assert result["compared"]["server"] >= sum(not server.deleted for server in run.cloud.servers)
         for row in result["unexplained"]:
@@ -116,7 +116,7 @@ def test_an_old_cloud_is_imported_compared_used_and_given_back(seed, names, depl
         run.copy()
     with run.stage("compare"):
         kilonova.start_apis()
-        compare(run, kilonova)
+        compare(run, kilonova, *(("--kilonova", *URLS) if seed % 2 else ()))
     with run.stage("final"):
         run.switch()
         run.check_copy(kilonova.databases)
