@@ -7,6 +7,7 @@
 NOVA_VENV=$(realpath -m "$ROOT/.venv-nova-releases/29")
 NOVA_MANAGE[0]=$NOVA_VENV/bin/nova-manage
 APPLICATIONS=({nova.api.{openstack.compute,metadata},placement}'.wsgi:init_application()')
+API_OPTIONS=(--threads 1 --workers 2) # a thread of gunicorn hangs once Nova has loaded eventlet
 
 install_variant() {
     "$ROOT/tests/takeover/install-releases" 29

@@ -6,6 +6,7 @@ PACKAGES+=(ovmf genisoimage)
 GLANCE_TEMPLATES=(takeover/glance.conf)
 NEUTRON_TEMPLATES=(takeover/neutron.conf)
 NOVA_TEMPLATES=() # see takeover-kvm.sh
+API_OPTIONS=() # of gunicorn
 APPLICATIONS=({nova.wsgi.{osapi_compute,metadata},placement.wsgi.api}:application) # see takeover-29.sh
 
 install_variant() {
@@ -52,8 +53,8 @@ start_nova() { # start_nova NAME: on the databases of this name
     for name in nova-conductor nova-scheduler; do
         start $name controller "$NOVA_VENV/bin/$name" --config-file "$ETC/nova.conf"
     done
-    serve_nova nova-api 8774 nova "${APPLICATIONS[0]}"
-    serve_nova nova-metadata 8775 nova "${APPLICATIONS[1]}"
+    serve_nova nova-api 8774 nova "${APPLICATIONS[0]}" "${API_OPTIONS[@]}"
+    serve_nova nova-metadata 8775 nova "${APPLICATIONS[1]}" "${API_OPTIONS[@]}"
     for n in 1 2; do
         configure_nova_host $n
         prepare_nova_host $n
