@@ -8,6 +8,7 @@ This module must not depend on the conductor.
 from __future__ import annotations
 
 import logging
+import re
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -323,6 +324,16 @@ class ResourceTracker:
         if self._differs(host):  # disabled or enabled while it was being sent
             self._sync(host)
 
+    def _set_traits(self, uuid: str, names: frozenset[str], generation: int) -> int:
+        """Replace a provider's traits, without the standard ones that an older Placement names as unknown."""
+        try:
+            return self._placement.set_traits(uuid, names, generation)
+        except Invalid as error:
+            if not (unknown := names.intersection(re.findall(r"\w+", error.text.partition("No such trait")[2]))):
+                raise
+        LOG.warning("Placement is too old for these traits of provider %s: %s", uuid, ", ".join(sorted(unknown)))
+        return self._set_traits(uuid, names - unknown, generation)
+
     def _send_children(self, host: str, desired: Provider) -> None:
         """Sync a host's child providers, and delete those of devices that are no longer offered.
 
@@ -378,7 +389,7 @@ class ResourceTracker:
             generation = self._placement.set_inventory(desired.uuid, sent, generation)
         names = inventory.merge_traits(desired, traits)
         if names != frozenset(traits):
-            generation = self._placement.set_traits(desired.uuid, names, generation)
+            generation = self._set_traits(desired.uuid, names, generation)
         if any(map(_is_custom, sent)):
             self._remove_unconfigured(desired, sent, generation)
 
