@@ -67,6 +67,11 @@ class Guest:
         assert self.server.host != source, self.admin.compute.get(f"/os-migrations?instance_uuid={self.server.id}")
         assert self.server.run(BOOT_ID) == boot
 
+    def update_ports(self):
+        """Until an update, Neutron's Open vSwitch agent misses the end of Nova's live migration, and skips the port."""
+        for port in self.admin.network.get(f"/ports?device_id={self.server.id}")["ports"]:
+            self.admin.network.put(f"/ports/{port['id']}", {"port": {}})
+
     def resize(self):
         self.server.act("resize", {"flavorRef": self.larger.pop(0)}, then="VERIFY_RESIZE")
         self.server.booted("VERIFY_RESIZE").act("confirmResize")

@@ -119,7 +119,7 @@ def test_guests_that_cannot_be_adopted_are_set_aside_while_their_host_serves_the
     assert describe(kept) == before
     virsh("host1", "undefine", leftover)
     control("on", "host1", "rmdir", f"{INSTANCES}/{kept.server.id}_resize")
-    in_parallel(*(partial(guest.operate, "migrate_live", "hard_reboot") for guest in (mended, new)))
+    in_parallel(*(partial(guest.operate, "migrate_live", "update_ports", "hard_reboot") for guest in (mended, new)))
     kept.assert_intact()
     project.clear()
     wait_long(lambda: not any(map(special_guests.list_secrets, HOSTS)))
@@ -177,11 +177,11 @@ def test_tpms_encrypted_volumes_and_raw_disks_keep_their_keys_and_data(kilonova,
 
         give_back(kilonova, project, [*running, new], f"{kilonova.name}_back")
         in_parallel(
-            lambda: new.operate("migrate_live", "hard_reboot", "reattach"),
+            lambda: new.operate("migrate_live", "update_ports", "hard_reboot", "reattach"),
             lambda: stopped.operate("start"),
-            lambda: of_host.operate("migrate_live", "hard_reboot"),
+            lambda: of_host.operate("migrate_live", "update_ports", "hard_reboot"),
             lambda: of_user.operate("suspend_and_resume", "resize"),
-            lambda: disks.operate("migrate_live", "resize"),
+            lambda: disks.operate("migrate_live", "update_ports", "resize"),
         )
     wait_long(lambda: not any(map(special_guests.list_secrets, HOSTS)))
     assert Barbican.of_member(project).list() == []
