@@ -48,7 +48,7 @@ start_placement() { # start_placement NAME: on the databases of this name
 }
 
 start_nova() { # start_nova NAME: on the databases of this name
-    local n name
+    local n name START_VARIABLES=("REQUESTS_CA_BUNDLE=$ETC/ca.pem") # Nova calls Manila as the user without its cafile
     [ "$1" = nova ] || cp "$ETC/$1.conf" "$ETC/nova.conf"
     for name in nova-conductor nova-scheduler; do
         start $name controller "$NOVA_VENV/bin/$name" --config-file "$ETC/nova.conf"
