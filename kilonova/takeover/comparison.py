@@ -8,11 +8,13 @@ from __future__ import annotations
 import queue
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 from fnmatch import fnmatchcase
 from functools import partial
 from typing import Final
 
+from kilonova.clients.rest import RemoteUnavailable
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.data_classes import dataclass
 from kilonova.sql.engine import Database
@@ -78,9 +80,11 @@ class Comparison:
     def run(self, api: Database, catch_up: Callable[[], Report], placement_url: str) -> Result:
         """Compare, and store the result and the APIs' URLs for the last pass. catch_up: runs a pass of the import."""
         self._note_repairs(catch_up())
-        existing, self._deleted = (
-            {uuid for reader in self._readers for uuid in reader.list_servers(deleted=flag)} for flag in (False, True)
-        )
+        nova, copy = self._readers
+        existing = {*nova.list_servers(deleted=False), *copy.list_servers(deleted=False)}
+        self._deleted = set(copy.list_servers(deleted=True))
+        with suppress(RemoteUnavailable):  # one damaged row of a deleted server makes Nova fail to list any
+            self._deleted.update(nova.list_servers(deleted=True))
         servers = existing | self._deleted
         subjects: dict[str, _Read] = {
             f"server {uuid}": partial(ApiReader.read_server, server=uuid) for uuid in sorted(servers)
@@ -101,7 +105,6 @@ class Comparison:
             if differing - subjects.keys():
                 found += [row for row in self._compare_collections(first=False) if row.subject in differing]
         self._result.unexplained = found
-        nova = self._readers[0]
         with api.write() as connection:
             summary = {"unexplained": len(found), "nova_urls": [nova.compute.url("/"), nova.metadata_url]}
             records.write_fact(connection, records.COMPARISON, summary | {"placement_url": placement_url})

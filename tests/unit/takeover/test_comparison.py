@@ -8,6 +8,7 @@ from unittest import mock
 
 import pytest
 
+from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.takeover import compare, copier, deployments
 from kilonova.takeover import differences, records
 from kilonova.takeover.api_reader import ApiReader
@@ -30,6 +31,8 @@ class Reader:
         return "2.96", self.is_copy
 
     def list_servers(self, *, deleted):
+        if deleted and not self.is_copy:
+            raise RemoteUnavailable(service="compute", reason="HTTP 500")
         return ["gone"] if deleted else list(self.servers)
 
     def read_collections(self):
