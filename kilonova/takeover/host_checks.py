@@ -17,10 +17,12 @@ from kilonova.takeover.host_import import LIBVIRT, CellHosts
 from kilonova.takeover.problems import Obstacle, Report
 from kilonova.takeover.server_import import ConvertedServer
 from kilonova.takeover.server_reading import NovaServer
+from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.nova import guest_facts
 from kilonova.virt.libvirt.nova.guest_facts import GuestFacts
 from kilonova.virt.libvirt.nova.host_report import HostReport
+from kilonova.virt.libvirt.validation import HardwareChecker
 from kilonova.workflows.steps import disks, guest_spec
 
 _AGAIN: Final = "Then check the host again. Or name it with --set-aside."
@@ -39,6 +41,7 @@ class HostChecks:
         self._reports = {host: reports[host] for host in self._libvirt & reports.keys()}
         self._guests = {(host, row.uuid): row for host, report in self._reports.items() for row in report.guests}
         self._unclaimed = set(self._guests)
+        self._any_host = HardwareChecker()
         self._outdated: set[str] = set()
         self._get_machine, self._get_digest = cache(self._restore_machine), cache(self._digest_machine)
 
@@ -65,8 +68,16 @@ class HostChecks:
         return self._get_digest(host), self.find_guest(server)
 
     def find_conflicts(self, source: NovaServer, server: ConvertedServer, subject: str) -> Iterator[Obstacle]:
-        """Yield what would keep an agent from adopting a server's guest. Of a newer guest, only the rows are known."""
+        """Yield what would keep an agent from adopting a server's guest. Of a newer guest, only the rows are known.
+
+        A server that is on no host with libvirt must suit one with every feature.
+        """
         report = self._reports.get(host := self._get_host(source))
+        if host not in self._libvirt and source.instance["launched_at"]:
+            try:
+                self._any_host.check(self._build_spec(server, None))
+            except (GuestAborted, GuestFailed) as error:
+                yield obstacle_kinds.HARDWARE.of(subject, str(error.details["reason"]))
         if report is None or (machine := self._get_machine(host)) is None:
             return
         facts = self.find_guest(source)

@@ -66,10 +66,10 @@ def _keep_hardware(guest: GuestSpec) -> GuestSpec:
 
 def _check_hardware(encoded: bytes) -> None:
     spec = msgspec.json.decode(encoded, type=GuestSpec)
-    build_domain_xml(_choose_host(spec), Record.from_spec(spec), _plan_drives(spec))
+    build_domain_xml(_choose_host(spec), Record.from_spec(spec), plan_drives(spec))
 
 
-def _plan_drives(spec: GuestSpec) -> list[Drive]:
+def plan_drives(spec: GuestSpec) -> list[Drive]:
     """Return the drives that the guest would have, without their data. Volumes count as block devices."""
     drives = [Drive("volume", "", disk=disk, type="block") for disk in spec.disks if disk.source == "volume"]
     if root := disk_layout.find_local_root(spec):

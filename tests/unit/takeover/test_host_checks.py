@@ -89,6 +89,19 @@ def test_a_dry_run_finds_what_an_agent_would_refuse_and_the_host_can_be_set_asid
     assert host.name not in status.partition("Next: ")[2]
 
 
+def test_a_disk_bus_with_which_no_guest_would_start_is_found_with_and_without_a_host(nova, host, broker):
+    other, columns = nova.find("shelved_offloaded"), "(instance_uuid, `key`, value, deleted)"
+    for server in (host.server, other):
+        nova.sql(
+            "nova",
+            f"INSERT INTO instance_system_metadata {columns} VALUES (:id, 'image_hw_disk_bus', 'xen', 0)",
+            id=server,
+        )
+    broker.append(host.report())
+    found = {kind: text for kind, text in list_obstacles(nova.check(code=1)) if "hw_disk_bus" in text}
+    assert (host.server in found["guest"], other in found["hardware"]) == (True, True)
+
+
 def test_a_report_says_nothing_about_servers_that_have_changed_since(nova, host, broker):
     host.set_volumes(host.root, host.data, "detached since")
     broker.append(host.report(checked_at=clock.utcnow() - timedelta(minutes=1)))

@@ -14,7 +14,10 @@ ADOPT_AS_IT_IS: Final = "adopt_as_it_is"
 
 UNDEFINE: Final = "Save its XML with `virsh dumpxml`, shut it down, and run `virsh undefine --keep-nvram --keep-tpm`."
 REPLACE: Final = "Copy its data to a new server without this feature, and delete it."
-CHANGE_SETTINGS: Final = "Correct the option, or resize its server to a flavor that Kilonova supports."
+CHANGE_SETTINGS: Final = (
+    "Correct the option, resize its server to another flavor, or change the property with "
+    "`nova-manage image_property set`."
+)
 HARD_REBOOT: Final = "Hard-reboot its server."
 CHECK_VOLUMES: Final = "Hard-reboot its server, and check the data of the volumes."
 UNRESCUE: Final = "Unrescue its server. If that is not in rescue, delete unrescue.xml in its directory."
