@@ -78,7 +78,7 @@ def _find_orphans(source: NovaSource, target: Target | None, options: PassOption
     if known == [] or (known and options.leave_out_damaged):
         return msgspec.convert(known, list[Obstacle])
     found = leftovers.find_orphans(source)
-    if target and not options.dry_run:
+    if target and not options.dry_run and records.are_prepared(target.cells.api):  # a twin has no further pass
         with target.cells.api.write() as connection:
             records.write_fact(connection, records.ORPHANS, msgspec.to_builtins(found))
     return found
