@@ -152,6 +152,8 @@ class User:
         order = self._chance.choice(fitting or ORDERS)
         text = json.dumps(order.body).replace("{image}", self._image)
         body = json.loads(text.replace("{flavor}", self._chance.choice(("1", "42"))))
+        if order.name == "suspend":
+            self._overtake_volume_orders(server)
         answer = self._ask(order.name, "POST", f"/servers/{server.id}/action", body, admin=order.admin)
         if order.to:
             self._given(server, order.to, answer)
@@ -192,6 +194,15 @@ class User:
         listed = self._insist("GET", f"/servers/{server.id}/os-volume_attachments").body["volumeAttachments"]
         for volume in self.volumes.values():
             if server.id in volume.may_be or any(one["volumeId"] == volume.id for one in listed):
+                volume.may_be |= {"", server.id}
+
+    def _overtake_volume_orders(self, server: TrackedResource) -> None:
+        """A host refuses an attachment or a detachment that reaches it only after the guest is suspended."""
+        path = f"/servers/{server.id}/os-volume_attachments"
+        listed = {one["volumeId"] for one in self._insist("GET", path).body.get("volumeAttachments", ())}
+        for volume in (one for one in self.volumes.values() if server.id in one.may_be or one.id in listed):
+            status = self._insist("GET", f"/volumes/{volume.id}", service=VOLUME).body["volume"]["status"]
+            if status in ("reserved", "attaching", "detaching"):
                 volume.may_be |= {"", server.id}
 
     def _host_if_idle(self, server: TrackedResource) -> str | None:
