@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from benchmarks.process import cpu_seconds
-from kilonova.takeover.server_reading import SERVER_COLUMNS
+from kilonova.takeover.importing.server_reading import SERVER_COLUMNS
 from tests.deploy.temporary_databases import SERVERS, databases
 from tests.takeover import offline, recorded
 

@@ -9,7 +9,8 @@ from typing import Any, Final
 from kilonova.cells.cell_databases import Cells
 from kilonova.db.queries import takeover
 from kilonova.sql.engine import Database
-from kilonova.takeover import last_pass, records
+from kilonova.takeover import records
+from kilonova.takeover.importing import last_pass
 from kilonova.takeover.problems import Report
 
 _NOVA_FILE: Final = ("--config-file", "/etc/nova/nova.conf")

@@ -15,11 +15,11 @@ from kilonova.core.pci.requests import Alias
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.db.queries.migrations import UNDER_WAY
 from kilonova.takeover import obstacle_kinds as kinds
-from kilonova.takeover.interfaces import UNBOUND
+from kilonova.takeover.formats.interfaces import UNBOUND
+from kilonova.takeover.importing.server_import import ConvertedServer
+from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import Obstacle
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_import import ConvertedServer
-from kilonova.takeover.server_reading import NovaServer
 from kilonova.virt.libvirt import support_matrix
 
 SHELVE: Final = "Shelve and offload it before the switch, and unshelve it afterwards."

@@ -16,10 +16,10 @@ from kilonova.sql import urls
 from kilonova.sql.connectivity import translate_errors
 from kilonova.sql.engine import Database
 from kilonova.takeover import records, way_back
-from kilonova.takeover.importer import Target
+from kilonova.takeover.importing.importer import Target
+from kilonova.takeover.importing.settings_import import API_TABLES
 from kilonova.takeover.problems import TakeoverRefused
 from kilonova.takeover.rows import Row
-from kilonova.takeover.settings_import import API_TABLES
 from kilonova.takeover.source import NovaSource, get_cell_name
 
 

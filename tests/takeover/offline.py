@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from kilonova.cmd.main import main
 from kilonova.cmd.takeover import deployments
 from kilonova.takeover import records
-from kilonova.takeover.neighbours import Neighbours
-from kilonova.takeover.server_reading import SERVER_COLUMNS
+from kilonova.takeover.importing.neighbours import Neighbours
+from kilonova.takeover.importing.server_reading import SERVER_COLUMNS
 from tests.takeover.recorded_neighbours import RecordedNeighbours
 
 CELLS = {"cell0": "nova_cell0", "cell1": "nova", "cell2": "nova_cell2"}

@@ -5,8 +5,8 @@ from copy import deepcopy
 from functools import cache
 
 from kilonova.clients.volumes import VolumeNotFound
-from kilonova.takeover.interfaces import NeutronCache
-from kilonova.takeover.neighbours import CinderCache, Neighbours
+from kilonova.takeover.formats.interfaces import NeutronCache
+from kilonova.takeover.importing.neighbours import CinderCache, Neighbours
 from tests.takeover import recorded
 
 

@@ -16,9 +16,9 @@ from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import Transport
-    from kilonova.takeover.api_reader import ApiReader
-    from kilonova.takeover.comparison import Result
-    from kilonova.takeover.differences import Difference
+    from kilonova.takeover.comparing.api_reader import ApiReader
+    from kilonova.takeover.comparing.comparison import Result
+    from kilonova.takeover.comparing.differences import Difference
 
 _MAX_GROUPS: Final = 30
 _EXAMPLES: Final = 3
@@ -57,8 +57,8 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.cmd.takeover.copier import Copier
     from kilonova.db.queries import takeover
     from kilonova.takeover import records
-    from kilonova.takeover.comparison import Comparison
-    from kilonova.takeover.differences import Acceptance
+    from kilonova.takeover.comparing.comparison import Comparison
+    from kilonova.takeover.comparing.differences import Acceptance
     from kilonova.wiring.service_users import ServiceUsers
 
     accepted = [Acceptance(field, subject) for field, *subjects in arguments.accept for subject in subjects or [None]]
@@ -84,7 +84,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _create_reader(urls: Sequence[str], ours: Any, conf: Any, transports: Sequence[Transport] = ()) -> ApiReader:
     from kilonova.clients.rest import RestClient
-    from kilonova.takeover.api_reader import ApiReader
+    from kilonova.takeover.comparing.api_reader import ApiReader
     from kilonova.wiring.service_users import ServiceUsers
 
     users = ServiceUsers(ours)
@@ -110,7 +110,7 @@ def _print_result(result: Result, form: str) -> None:
 
 
 def _print_text(result: Result, warnings: list[str]) -> None:
-    from kilonova.takeover.differences import generalize
+    from kilonova.takeover.comparing.differences import generalize
 
     print(f"Compared: {', '.join(format_count(count, kind) for kind, count in sorted(result.compared.items()))}.")
     explained: Counter[tuple[str, str]] = Counter()

@@ -28,9 +28,10 @@ from kilonova.placement.store import db_sync
 from kilonova.placement.store.claims import IncompleteConsumer
 from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable, translate_errors
 from kilonova.sql.engine import Database
-from kilonova.takeover import cell_creation, importer, last_pass, next_step, obstacle_kinds, source, target
+from kilonova.takeover import next_step, obstacle_kinds, source, target
 from kilonova.takeover.activity import ActivityWatch
-from kilonova.takeover.neighbours import Neighbours
+from kilonova.takeover.importing import cell_creation, importer, last_pass
+from kilonova.takeover.importing.neighbours import Neighbours
 from kilonova.takeover.problems import Obstacle, Report
 from kilonova.takeover.source import NovaSource, NovaUrls
 from kilonova.wiring.service_users import ServiceUsers

@@ -14,8 +14,8 @@ from kilonova.cmd.support.service_process import BadConfiguration
 
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
-    from kilonova.takeover.interfaces import NeutronCache
-    from kilonova.takeover.neighbours import Neighbours
+    from kilonova.takeover.formats.interfaces import NeutronCache
+    from kilonova.takeover.importing.neighbours import Neighbours
 
 
 def add_files(parser: argparse.ArgumentParser, name: str, what: str, *, required: bool = True) -> None:
@@ -71,7 +71,7 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
 def connect_neutron(conf: Any) -> NeutronCache:
     """Return Neutron as Kilonova's service user sees it. Raises CredentialsUnusable."""
     from kilonova.clients.network import HttpNetwork
-    from kilonova.takeover.interfaces import NeutronCache
+    from kilonova.takeover.formats.interfaces import NeutronCache
     from kilonova.wiring.service_users import ServiceUsers
 
     return NeutronCache(HttpNetwork(ServiceUsers(conf).create_client("neutron")))
@@ -81,7 +81,7 @@ def connect_neighbours(conf: Any) -> Neighbours:
     """Return Neutron, Cinder and Placement as Kilonova's service users see them. Raises CredentialsUnusable."""
     from kilonova.clients.placement import HttpPlacement
     from kilonova.clients.volumes import HttpVolumes
-    from kilonova.takeover.neighbours import CinderCache, Neighbours
+    from kilonova.takeover.importing.neighbours import CinderCache, Neighbours
     from kilonova.wiring.service_users import ServiceUsers
 
     users = ServiceUsers(conf)

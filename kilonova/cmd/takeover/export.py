@@ -60,7 +60,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _cancel(arguments: argparse.Namespace) -> int:
-    from kilonova.takeover import exporter
+    from kilonova.takeover.exporting import exporter
 
     with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
         exporter.cancel(cells.api)
@@ -84,7 +84,7 @@ def _set_way_back(action: str, arguments: argparse.Namespace) -> int:
 
 
 def _export(arguments: argparse.Namespace) -> int:
-    from kilonova.takeover import exporter
+    from kilonova.takeover.exporting import exporter
     from kilonova.takeover.source import NovaUrls
 
     if arguments.dry_run and arguments.force:

@@ -10,7 +10,7 @@ from kilonova.cells.cell_urls import ConfiguredUrls
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import cell_mappings
-from kilonova.takeover.importer import Target
+from kilonova.takeover.importing.importer import Target
 from kilonova.takeover.source import NovaCell
 
 

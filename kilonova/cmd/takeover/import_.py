@@ -47,7 +47,8 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _show_status(arguments: argparse.Namespace) -> int:
-    from kilonova.takeover import cell_creation, next_step
+    from kilonova.takeover import next_step
+    from kilonova.takeover.importing import cell_creation
 
     conf, files = deployments.load(arguments.config_file), [str(path) for path in arguments.config_file]
     has_tables = cell_creation.has_tables(deployments.get_api_url(conf))
@@ -60,7 +61,8 @@ def _show_status(arguments: argparse.Namespace) -> int:
 
 def _describe(cells: Cells) -> Iterator[str]:
     from kilonova.db.queries import takeover
-    from kilonova.takeover import last_pass, records, way_back
+    from kilonova.takeover import records, way_back
+    from kilonova.takeover.importing import last_pass
 
     yield _PHASES[phase := takeover.get_phase(cells.api)]
     if phase == takeover.COPYING:
@@ -78,7 +80,7 @@ def _describe(cells: Cells) -> Iterator[str]:
 
 
 def _finish(arguments: argparse.Namespace) -> int:
-    from kilonova.takeover import last_pass
+    from kilonova.takeover.importing import last_pass
 
     with deployments.open_kilonova(deployments.load(arguments.config_file)) as cells:
         last_pass.finish(cells, without_hosts=arguments.without_hosts)

@@ -16,11 +16,11 @@ from kilonova.core import clock
 from kilonova.core.data_classes import dataclass
 from kilonova.db.queries import cell_mappings
 from kilonova.sql.engine import Database
-from kilonova.takeover import importer
+from kilonova.takeover.importing import importer
+from kilonova.takeover.importing.server_import import ConvertedServer
 from kilonova.takeover.obstacles import describe_server
 from kilonova.takeover.problems import Report, RowDamaged, TakeoverRefused
 from kilonova.takeover.rows import parsing
-from kilonova.takeover.server_import import ConvertedServer
 from kilonova.takeover.source import NovaSource, NovaUrls, open_source
 from kilonova.takeover.twin import redaction
 from kilonova.takeover.twin.guests import GuestWriter

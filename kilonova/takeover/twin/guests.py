@@ -12,10 +12,10 @@ from kilonova.core.pci.requests import from_json
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.core.server_location import Location
-from kilonova.takeover import hardware, request_specs, versioned_objects
+from kilonova.takeover.formats import hardware, request_specs, versioned_objects
+from kilonova.takeover.importing.server_import import ConvertedServer
 from kilonova.takeover.problems import RowDamaged
 from kilonova.takeover.rows import Row, parsing
-from kilonova.takeover.server_import import ConvertedServer
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.twin.providers import CopiedPlacement
 from kilonova.virt.simulated import cold_migration

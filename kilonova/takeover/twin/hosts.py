@@ -19,8 +19,8 @@ from kilonova.core.pci.devices import DeviceSpecInvalid, PciDevice, parse_specs
 from kilonova.db import cell_schema
 from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
 from kilonova.sql.engine import Database
-from kilonova.takeover import versioned_objects
-from kilonova.takeover.hardware import mask_from_nova
+from kilonova.takeover.formats import versioned_objects
+from kilonova.takeover.formats.hardware import mask_from_nova
 from kilonova.takeover.problems import Report, RowDamaged
 from kilonova.takeover.rows import EPOCH, Row, check_types, group_by, parsing
 from kilonova.takeover.source import NovaCell

@@ -21,8 +21,8 @@ from kilonova.embedded.volumes import volume_types
 from kilonova.embedded.volumes.attachments import build_attachment
 from kilonova.embedded.volumes.volumes import VOLUME
 from kilonova.sql.engine import Database
+from kilonova.takeover.importing.server_import import ConvertedServer
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_import import ConvertedServer
 
 _DESCRIPTION: Final = "A placeholder for the one of the same id in Nova's cloud"
 _EMPTY_DISK: Final = build_empty_qcow2(1024**2)

@@ -11,8 +11,8 @@ from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE
 from kilonova.core import json
 from kilonova.core.image_properties import KNOWN_PROPERTIES
 from kilonova.core.server import OWNER_PROJECT_NAME, STRICT_HARDWARE
+from kilonova.takeover.importing.server_import import ConvertedServer
 from kilonova.takeover.rows import Row, is_current
-from kilonova.takeover.server_import import ConvertedServer
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaSource
 

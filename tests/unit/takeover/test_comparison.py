@@ -10,11 +10,12 @@ import pytest
 
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.takeover import compare, copier, deployments
-from kilonova.takeover import differences, records
-from kilonova.takeover.api_reader import ApiReader
-from kilonova.takeover.differences import ABSENT
+from kilonova.takeover import records
+from kilonova.takeover.comparing import differences
+from kilonova.takeover.comparing.api_reader import ApiReader
+from kilonova.takeover.comparing.differences import ABSENT
+from kilonova.takeover.importing.repairs import Kind
 from kilonova.takeover.problems import Report
-from kilonova.takeover.repairs import Kind
 from tests.takeover.offline import Nova, run
 
 

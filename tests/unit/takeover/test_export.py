@@ -6,7 +6,7 @@ import pytest
 
 from kilonova.db.queries import takeover
 from kilonova.sql.engine import Database
-from kilonova.takeover.server_reading import SERVER_COLUMNS
+from kilonova.takeover.importing.server_reading import SERVER_COLUMNS
 from kilonova.wiring import read_only
 from tests.deploy.temporary_databases import databases
 from tests.takeover import offline, recorded

@@ -5,8 +5,9 @@ import json
 import pytest
 import sqlalchemy as sa
 
-from kilonova.takeover import column_limits, server_conversions, snapshot, unique_keys
-from kilonova.takeover.destination import Destination
+from kilonova.takeover import snapshot
+from kilonova.takeover.exporting import column_limits, server_conversions, unique_keys
+from kilonova.takeover.exporting.destination import Destination
 from kilonova.takeover.problems import Report
 from tests.deploy.temporary_databases import databases
 from tests.support.cloud import start_cloud

@@ -3,7 +3,8 @@
 import pytest
 
 from kilonova.bus.guest import Disk
-from kilonova.takeover import differences, guest_features
+from kilonova.takeover.comparing import differences
+from kilonova.takeover.formats import guest_features
 from kilonova.virt.libvirt.storage import disks
 from tests.unit.virt.libvirt.sample_domains import guest
 

@@ -7,7 +7,7 @@ import pytest
 
 from kilonova.cmd.takeover import deployments, host_brokers
 from kilonova.core import clock
-from kilonova.takeover import repairs
+from kilonova.takeover.importing import repairs
 from kilonova.virt.libvirt.network.settings import OsVifSettings
 from kilonova.virt.libvirt.nova.guest_facts import GuestFacts
 from kilonova.virt.libvirt.nova.host_report import HostReport

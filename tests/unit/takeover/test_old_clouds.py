@@ -28,7 +28,7 @@ def check_copy(run, kilonova):
 @pytest.mark.usefixtures("short_watch")
 @pytest.mark.parametrize("seed", range(2))
 def test_an_old_cloud_is_imported_and_given_back(seed, nova, kilonova, new_nova, monkeypatch):
-    monkeypatch.setattr("kilonova.takeover.last_pass._is_responding", lambda *_: False)
+    monkeypatch.setattr("kilonova.takeover.importing.last_pass._is_responding", lambda *_: False)
     with open_cloud(nova, Random(seed)) as cloud:
         run = start_run(nova, kilonova, cloud, catalogue.draw(cloud.random), "--placement", nova.file, kilonova.file)
         with run.stage("import"):

@@ -19,7 +19,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("short_watch")]
 
 KILLED_AT_THIRD_INSERT = """
 import os, signal, sys
-from kilonova.takeover import server_writing, snapshot
+from kilonova.takeover.importing import server_writing
+from kilonova.takeover import snapshot
 from tests.takeover import offline
 snapshot.PAGE_SIZE, insert, seen = 5, server_writing.insert, []
 def insert_and_count(connection, table, rows):

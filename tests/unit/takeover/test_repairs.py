@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from kilonova.takeover import hardware, repairs
+from kilonova.takeover.formats import hardware
+from kilonova.takeover.importing import repairs
 from tests.takeover import recorded
 
 pytestmark = pytest.mark.slow
@@ -102,7 +103,7 @@ def test_volumes_are_compared_with_cinder(nova, kilonova, monkeypatch, single_qu
         statement = "SELECT volume_id, attachment_id FROM block_device_mapping WHERE volume_id != '' ORDER BY id"
         return kilonova.sql("cell1", statement)
 
-    monkeypatch.setattr("kilonova.takeover.neighbours._MAX_SINGLE_QUERIES", single_queries)
+    monkeypatch.setattr("kilonova.takeover.importing.neighbours._MAX_SINGLE_QUERIES", single_queries)
     server = nova.find("on-volume")
     root, data = nova.sql("nova", "SELECT volume_id, attachment_id FROM block_device_mapping WHERE volume_id != ''")
     nova.sql("nova", "UPDATE block_device_mapping SET attachment_id = NULL WHERE volume_id = :id", id=root[0])
@@ -156,7 +157,7 @@ def test_history_that_was_copied_is_not_read_again(nova, kilonova, monkeypatch):
     def list_states():
         return dict(kilonova.sql("cell1", "SELECT id, state FROM usage_audits"))
 
-    monkeypatch.setattr("kilonova.takeover.audit_import._OVERLAP", 2)
+    monkeypatch.setattr("kilonova.takeover.importing.audit_import._OVERLAP", 2)
     add_audits(1, 2, 3, 5)
     first = kilonova.copy(nova)
     add_audits(4, 6)

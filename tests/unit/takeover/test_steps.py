@@ -8,7 +8,8 @@ import pytest
 
 from kilonova.cmd.support import takeover_output
 from kilonova.sql import provisioning, urls
-from kilonova.takeover import obstacle_kinds, repairs
+from kilonova.takeover import obstacle_kinds
+from kilonova.takeover.importing import repairs
 from kilonova.takeover.problems import Report
 from tests.deploy.temporary_databases import databases
 from tests.takeover import offline

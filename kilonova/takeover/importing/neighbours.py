@@ -10,7 +10,7 @@ from kilonova.clients.placement import Placement
 from kilonova.clients.rest import EndpointNotFound
 from kilonova.clients.volumes import VolumeNotFound, Volumes
 from kilonova.core.data_classes import dataclass
-from kilonova.takeover.interfaces import NeutronCache
+from kilonova.takeover.formats.interfaces import NeutronCache
 
 _NO_SERVER: Final = "00000000-0000-0000-0000-000000000000"
 _MAX_SINGLE_QUERIES: Final = 50

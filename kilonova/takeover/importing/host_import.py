@@ -11,10 +11,11 @@ from kilonova.core import ids
 from kilonova.db import cell_schema
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.sql.connection import Connection
-from kilonova.takeover import obstacle_kinds, records, releases, repairs
+from kilonova.takeover import obstacle_kinds, records, releases
+from kilonova.takeover.importing import repairs
+from kilonova.takeover.importing.settings_import import NAMESPACE, Tables, convert_rows, read_current
 from kilonova.takeover.problems import Report
 from kilonova.takeover.rows import EPOCH, Row, group_by
-from kilonova.takeover.settings_import import NAMESPACE, Tables, convert_rows, read_current
 from kilonova.takeover.snapshot import Snapshot
 
 LIBVIRT: Final = "QEMU"

@@ -19,15 +19,16 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import cell_mappings
 from kilonova.sql.connectivity import translate_errors
 from kilonova.sql.engine import Database
-from kilonova.takeover import audit_import, host_reports, leftovers, records, settings_import
-from kilonova.takeover.cell_pass import CellPass
-from kilonova.takeover.host_checks import HostChecks
-from kilonova.takeover.host_import import CellHosts
-from kilonova.takeover.pass_options import PassOptions, Progress
+from kilonova.takeover import records
+from kilonova.takeover.importing import audit_import, host_reports, leftovers, settings_import
+from kilonova.takeover.importing.cell_pass import CellPass
+from kilonova.takeover.importing.host_checks import HostChecks
+from kilonova.takeover.importing.host_import import CellHosts
+from kilonova.takeover.importing.pass_options import PassOptions, Progress
+from kilonova.takeover.importing.server_repairs import Settings
+from kilonova.takeover.importing.server_writing import CellWriter
 from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
 from kilonova.takeover.rows import advance_sequences, insert
-from kilonova.takeover.server_repairs import Settings
-from kilonova.takeover.server_writing import CellWriter
 from kilonova.takeover.source import NovaCell, NovaSource
 
 __all__ = ["PassOptions", "Progress", "Target", "run_pass"]

@@ -11,12 +11,13 @@ from kilonova.core import clock, json, states
 from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec
 from kilonova.db.queries.migrations import UNDER_WAY
-from kilonova.takeover import repairs, request_specs, versioned_objects
-from kilonova.takeover.host_import import CellHosts
+from kilonova.takeover.formats import request_specs, versioned_objects
+from kilonova.takeover.importing import repairs
+from kilonova.takeover.importing.host_import import CellHosts
+from kilonova.takeover.importing.repairs import ServerRepairs
+from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import CONVERSION_ERRORS
-from kilonova.takeover.repairs import ServerRepairs
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_reading import NovaServer
 
 STUCK_AFTER: Final = timedelta(days=1)
 _SIZES: Final = ("vcpus", "memory_mb", "root_gb", "ephemeral_gb")

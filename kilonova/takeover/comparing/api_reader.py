@@ -12,7 +12,7 @@ from kilonova.core import json
 from kilonova.core.data_classes import dataclass
 from kilonova.http.read_only import READ_ONLY_HEADER
 from kilonova.metadata.lookup import sign
-from kilonova.takeover.differences import REQUEST_ADDRESS
+from kilonova.takeover.comparing.differences import REQUEST_ADDRESS
 from kilonova.takeover.problems import TakeoverRefused
 
 Responses = dict[str, Any]

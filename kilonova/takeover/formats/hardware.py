@@ -11,8 +11,8 @@ from kilonova.core.numa.cpus import MAX_CPUS, list_cpus, parse, to_mask
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.pci.ports import ALL_VNIC_TYPES
 from kilonova.core.pci.requests import PciRequest
+from kilonova.takeover.formats.versioned_objects import wrap
 from kilonova.takeover.rows import Row, check_types
-from kilonova.takeover.versioned_objects import wrap
 
 
 def mask_from_nova(numbers: Collection[int]) -> int:

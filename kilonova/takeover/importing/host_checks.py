@@ -13,10 +13,10 @@ import msgspec
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
 from kilonova.takeover import obstacle_kinds
-from kilonova.takeover.host_import import LIBVIRT, CellHosts
+from kilonova.takeover.importing.host_import import LIBVIRT, CellHosts
+from kilonova.takeover.importing.server_import import ConvertedServer
+from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import Obstacle, Report
-from kilonova.takeover.server_import import ConvertedServer
-from kilonova.takeover.server_reading import NovaServer
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.nova import guest_facts

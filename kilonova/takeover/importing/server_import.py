@@ -12,11 +12,11 @@ from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.pci.requests import PciRequest, to_json
 from kilonova.core.server import EC2_ID_PREFIX, STRICT_HARDWARE
 from kilonova.db import api_schema, cell_schema
-from kilonova.takeover import guest_features, hardware, interfaces, request_specs, versioned_objects
-from kilonova.takeover.interfaces import NeutronCache
+from kilonova.takeover.formats import guest_features, hardware, interfaces, request_specs, versioned_objects
+from kilonova.takeover.formats.interfaces import NeutronCache
+from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import CONVERSION_ERRORS, RowDamaged
 from kilonova.takeover.rows import EPOCH, Row, fit, fit_history, fit_without_id, parsing
-from kilonova.takeover.server_reading import NovaServer
 
 KEPT_COLUMNS: Final = {
     "instances": ("vm_mode", "default_ephemeral_device", "default_swap_device", "shutdown_terminate"),

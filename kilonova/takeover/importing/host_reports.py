@@ -9,7 +9,7 @@ import msgspec
 
 from kilonova.sql.engine import Database
 from kilonova.takeover import records
-from kilonova.takeover.host_import import LIBVIRT
+from kilonova.takeover.importing.host_import import LIBVIRT
 from kilonova.takeover.source import NovaCell
 from kilonova.virt.libvirt.nova.host_report import HostReport
 

@@ -10,12 +10,13 @@ import msgspec
 from kilonova.core import json
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.takeover import request_specs, unique_keys
-from kilonova.takeover.destination import CHANGE_IT, SUBJECT, Destination, describe_row
+from kilonova.takeover.exporting import unique_keys
+from kilonova.takeover.exporting.destination import CHANGE_IT, SUBJECT, Destination, describe_row
+from kilonova.takeover.exporting.server_conversions import ServerConverter
+from kilonova.takeover.formats import request_specs
+from kilonova.takeover.importing.settings_import import API_TABLES
 from kilonova.takeover.problems import CONVERSION_ERRORS, Obstacle, Repair
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_conversions import ServerConverter
-from kilonova.takeover.settings_import import API_TABLES
 from kilonova.takeover.snapshot import Snapshot
 
 CONVERSION_FAILURES: Final = (*CONVERSION_ERRORS, Invalid)

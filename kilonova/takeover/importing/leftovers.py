@@ -7,9 +7,10 @@ from typing import Final
 
 import sqlalchemy as sa
 
-from kilonova.takeover import known_tables, obstacle_kinds, repairs
+from kilonova.takeover import known_tables, obstacle_kinds
+from kilonova.takeover.importing import repairs
+from kilonova.takeover.importing.server_reading import MARKER, SERVER_COLUMNS
 from kilonova.takeover.problems import Obstacle, Report
-from kilonova.takeover.server_reading import MARKER, SERVER_COLUMNS
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaSource
 

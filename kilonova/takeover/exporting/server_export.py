@@ -13,11 +13,11 @@ from kilonova.core.numa.serialization import load_guest
 from kilonova.core.pci import ports, requests
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import DISK_POOL, EC2_ID_PREFIX, STRICT_HARDWARE
-from kilonova.takeover import guest_features, hardware, interfaces, request_specs
-from kilonova.takeover.interfaces import NeutronCache
+from kilonova.takeover.formats import guest_features, hardware, interfaces, request_specs
+from kilonova.takeover.formats.interfaces import NeutronCache
+from kilonova.takeover.formats.versioned_objects import wrap
+from kilonova.takeover.importing.server_import import describe_placement
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_import import describe_placement
-from kilonova.takeover.versioned_objects import wrap
 
 _OWN_KEYS: Final = (STRICT_HARDWARE, DISK_POOL, EC2_ID_PREFIX, "kilonova_")
 _OUTER_CONNECTION_KEYS: Final = ("driver_volume_type", "multiattach", "shared_targets", "service_uuid", "encryption")

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kilonova.takeover import repairs
-from kilonova.takeover.guest_features import LOCAL_DISK, build_local_disk
-from kilonova.takeover.neighbours import CinderCache
-from kilonova.takeover.repairs import ServerRepairs
+from kilonova.takeover.formats.guest_features import LOCAL_DISK, build_local_disk
+from kilonova.takeover.importing import repairs
+from kilonova.takeover.importing.neighbours import CinderCache
+from kilonova.takeover.importing.repairs import ServerRepairs
+from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.rows import Row, group_by
-from kilonova.takeover.server_reading import NovaServer
 from kilonova.virt.libvirt.nova.guest_facts import GuestFacts
 
 

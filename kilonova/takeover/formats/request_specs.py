@@ -11,9 +11,9 @@ from kilonova.core.numa import cpus
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, ImageSpec, RequestSpec
-from kilonova.takeover import hardware
+from kilonova.takeover.formats import hardware
+from kilonova.takeover.formats.versioned_objects import wrap
 from kilonova.takeover.rows import INTEGERS, Row, check_types
-from kilonova.takeover.versioned_objects import wrap
 
 _LISTS: Final = ("img_block_device_mapping", "img_mappings", "hw_numa_cpus", "hw_numa_mem", "traits_required")
 _TRAIT: Final = "trait:"

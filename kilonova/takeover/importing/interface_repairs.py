@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from kilonova.compute.servers.network import port_binding
 from kilonova.core import json
-from kilonova.takeover import interfaces, repairs
-from kilonova.takeover.interfaces import UNBOUND, NeutronCache
+from kilonova.takeover.formats import interfaces
+from kilonova.takeover.formats.interfaces import UNBOUND, NeutronCache
+from kilonova.takeover.importing import repairs
+from kilonova.takeover.importing.repairs import ServerRepairs
+from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import CONVERSION_ERRORS
-from kilonova.takeover.repairs import ServerRepairs
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_reading import NovaServer
 
 
 def repair(server: NovaServer, ports: list[Row], neutron: NeutronCache, notes: ServerRepairs) -> NovaServer:

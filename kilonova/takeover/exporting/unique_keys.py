@@ -7,7 +7,7 @@ from itertools import count
 from typing import Final
 
 from kilonova.core.data_classes import dataclass
-from kilonova.takeover.column_limits import TextLimits
+from kilonova.takeover.exporting.column_limits import TextLimits
 from kilonova.takeover.rows import Row
 
 RENAMED: Final = "A name gets a number, because the database takes it for another one."

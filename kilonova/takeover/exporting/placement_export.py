@@ -11,7 +11,7 @@ from kilonova.core import clock
 from kilonova.operate.placement import import_source
 from kilonova.placement.store import schema
 from kilonova.takeover import snapshot
-from kilonova.takeover.destination import SUBJECT, Destination
+from kilonova.takeover.exporting.destination import SUBJECT, Destination
 from kilonova.takeover.problems import Repair, Report
 from kilonova.takeover.rows import Row
 from kilonova.takeover.snapshot import Snapshot

@@ -9,25 +9,24 @@ from kilonova.cells.cell_databases import CELL0
 from kilonova.clients.placement import ProviderNotFound
 from kilonova.core import states
 from kilonova.core.errors import Unavailable
-from kilonova.takeover import (
+from kilonova.takeover import obstacle_kinds, obstacles
+from kilonova.takeover.importing import (
     disk_repairs,
     interface_repairs,
-    obstacle_kinds,
-    obstacles,
     repairs,
     server_import,
     server_reading,
     server_repairs,
 )
-from kilonova.takeover.host_checks import HostChecks
-from kilonova.takeover.host_import import CellHosts
-from kilonova.takeover.pass_options import PassOptions
+from kilonova.takeover.importing.host_checks import HostChecks
+from kilonova.takeover.importing.host_import import CellHosts
+from kilonova.takeover.importing.pass_options import PassOptions
+from kilonova.takeover.importing.repairs import ServerRepairs
+from kilonova.takeover.importing.server_import import ConvertedServer
+from kilonova.takeover.importing.server_reading import NovaServer
+from kilonova.takeover.importing.server_writing import CellWriter
 from kilonova.takeover.problems import Obstacle, Report, RowDamaged
-from kilonova.takeover.repairs import ServerRepairs
 from kilonova.takeover.rows import Row, parsing
-from kilonova.takeover.server_import import ConvertedServer
-from kilonova.takeover.server_reading import NovaServer
-from kilonova.takeover.server_writing import CellWriter
 from kilonova.takeover.source import NovaCell, NovaSource
 
 _OF_GUEST: Final = (

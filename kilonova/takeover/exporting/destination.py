@@ -12,8 +12,8 @@ import sqlalchemy as sa
 from kilonova.sql import external_database
 from kilonova.sql.error_kinds import format_error
 from kilonova.sql.urls import mask_password
-from kilonova.takeover import column_limits, unique_keys
-from kilonova.takeover.column_limits import TextLimits
+from kilonova.takeover.exporting import column_limits, unique_keys
+from kilonova.takeover.exporting.column_limits import TextLimits
 from kilonova.takeover.problems import Obstacle, Repair, Report, TakeoverRefused
 from kilonova.takeover.rows import Row, advance_sequences
 

@@ -11,8 +11,8 @@ from kilonova.core import json
 from kilonova.db import api_schema, cell_schema
 from kilonova.sql.engine import Database
 from kilonova.takeover import records
+from kilonova.takeover.importing.server_import import ConvertedServer
 from kilonova.takeover.rows import insert
-from kilonova.takeover.server_import import ConvertedServer
 
 SERVER_COLUMNS: Final = {"instances": "uuid", "tags": "resource_id"} | dict.fromkeys(
     (

@@ -10,10 +10,10 @@ import sqlalchemy as sa
 from kilonova.core import ids, json
 from kilonova.db import api_schema
 from kilonova.db.queries.hosts import COMPUTE
-from kilonova.takeover import repairs
+from kilonova.takeover.importing import repairs
+from kilonova.takeover.importing.server_reading import SOFT_DELETED
 from kilonova.takeover.problems import Report, RowDamaged
 from kilonova.takeover.rows import Row, fit, is_current, parsing
-from kilonova.takeover.server_reading import SOFT_DELETED
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaSource
 

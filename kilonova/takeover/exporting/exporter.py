@@ -19,18 +19,19 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import takeover, way_back
 from kilonova.sql import external_database
 from kilonova.sql.engine import Database
-from kilonova.takeover import api_export, obstacles, placement_export, records, snapshot, target
+from kilonova.takeover import obstacles, records, snapshot, target
 from kilonova.takeover.activity import ActivityWatch
-from kilonova.takeover.destination import CHANGE_IT, Destination
-from kilonova.takeover.host_export import HostExporter
-from kilonova.takeover.importer import Progress
-from kilonova.takeover.interfaces import NeutronCache
+from kilonova.takeover.exporting import api_export, placement_export
+from kilonova.takeover.exporting.destination import CHANGE_IT, Destination
+from kilonova.takeover.exporting.host_export import HostExporter
+from kilonova.takeover.exporting.server_conversions import ServerConverter
+from kilonova.takeover.exporting.server_export import ServerExporter, get_ec2_ids
+from kilonova.takeover.formats.interfaces import NeutronCache
+from kilonova.takeover.importing.importer import Progress
+from kilonova.takeover.importing.server_writing import SERVER_COLUMNS
+from kilonova.takeover.importing.settings_import import API_TABLES
 from kilonova.takeover.problems import Obstacle, Repair, Report, TakeoverRefused
 from kilonova.takeover.rows import Row, group_by
-from kilonova.takeover.server_conversions import ServerConverter
-from kilonova.takeover.server_export import ServerExporter, get_ec2_ids
-from kilonova.takeover.server_writing import SERVER_COLUMNS
-from kilonova.takeover.settings_import import API_TABLES
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaUrls
 

@@ -18,10 +18,11 @@ from kilonova.clients.rest import RemoteUnavailable
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.data_classes import dataclass
 from kilonova.sql.engine import Database
-from kilonova.takeover import differences, records
-from kilonova.takeover.api_reader import ApiReader, Responses
-from kilonova.takeover.differences import ABSENT, Acceptance, Difference
-from kilonova.takeover.importer import Progress
+from kilonova.takeover import records
+from kilonova.takeover.comparing import differences
+from kilonova.takeover.comparing.api_reader import ApiReader, Responses
+from kilonova.takeover.comparing.differences import ABSENT, Acceptance, Difference
+from kilonova.takeover.importing.importer import Progress
 from kilonova.takeover.problems import Report, TakeoverRefused
 
 _ROUNDS: Final = 3

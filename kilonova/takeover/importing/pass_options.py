@@ -7,9 +7,9 @@ from dataclasses import field
 
 from kilonova.core.data_classes import dataclass
 from kilonova.core.pci.requests import Alias
-from kilonova.takeover.host_reports import Fetch
-from kilonova.takeover.neighbours import Neighbours
-from kilonova.takeover.server_import import ConvertedServer
+from kilonova.takeover.importing.host_reports import Fetch
+from kilonova.takeover.importing.neighbours import Neighbours
+from kilonova.takeover.importing.server_import import ConvertedServer
 
 Progress = Callable[[str, int, int], None]
 """Called with what is being copied, the number that is done, and the total."""

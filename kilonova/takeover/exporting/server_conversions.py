@@ -15,7 +15,7 @@ from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.takeover.column_limits import TextLimits
+from kilonova.takeover.exporting.column_limits import TextLimits
 from kilonova.takeover.problems import Repair, Report
 from kilonova.takeover.rows import Row
 

@@ -14,12 +14,12 @@ from kilonova.core.pci.held_devices import HeldDevice
 from kilonova.core.pci.requests import PciRequest
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.takeover import obstacles, records, releases
-from kilonova.takeover.audit_import import USAGE_AUDIT
-from kilonova.takeover.destination import SUBJECT, Destination
+from kilonova.takeover.exporting.destination import SUBJECT, Destination
+from kilonova.takeover.exporting.server_export import list_pci_requests
+from kilonova.takeover.importing.audit_import import USAGE_AUDIT
+from kilonova.takeover.importing.server_import import describe_placement
 from kilonova.takeover.problems import Obstacle
 from kilonova.takeover.rows import Row
-from kilonova.takeover.server_export import list_pci_requests
-from kilonova.takeover.server_import import describe_placement
 from kilonova.takeover.snapshot import Snapshot
 
 _FREE: Final = {"status": "available", "instance_uuid": None, "request_id": None}

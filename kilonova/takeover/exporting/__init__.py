@@ -1,0 +1,1 @@
+"""Fills new databases of Nova and Placement from Kilonova's."""
