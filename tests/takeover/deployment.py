@@ -18,8 +18,8 @@ def get_url(database):
     return f"mysql+pymysql://openstack:{os.environ['OS_PASSWORD']}@controller/{database}"
 
 
-def get_broker(vhost="kilonova"):
-    return f"rabbit://kilonova:{os.environ['OS_PASSWORD']}@controller:5672/{vhost}"
+def get_broker():
+    return f"rabbit://kilonova:{os.environ['OS_PASSWORD']}@controller:5672/kilonova"
 
 
 def sql(statement):
@@ -42,27 +42,24 @@ def checksum_databases(*names):
 
 
 class Kilonova:
-    """New databases, and files that are Nova's with other URLs. placement: Kilonova also replaces Placement."""
+    """Files that are Nova's with the URLs of new databases. placement: Kilonova also replaces Placement."""
 
-    def __init__(self, name, cells=("cell1",), *, placement=False):
+    def __init__(self, name, *, placement=False):
         self.name, self.placement, self._running = name, placement, set()
         self.file, self.placement_file = ETC / f"{name}.conf", ETC / f"{name}-placement.conf"
-        for database in ("api", "cell0", *cells, "placement"):
-            sql(f"DROP DATABASE IF EXISTS {name}_{database}; CREATE DATABASE {name}_{database}")
-        self._write(self.file, "nova.conf", api_database="api", database=cells[0])
-        self._write(self.placement_file, "placement.conf", placement_database="placement", database=cells[0])
-        files = ("--config-file", self.file, *(("--config-file", self.placement_file) if placement else ()))
-        run("db", "sync", *files)
-        run("cell", "map_cell0", "--database_connection", get_url(f"{name}_cell0"), *files[:2])
-        for cell in cells:
-            urls = (
-                "--database_connection",
-                get_url(f"{name}_{cell}"),
-                "--transport-url",
-                get_broker(f"kilonova_{cell}"),
-            )
-            run("cell", "create_cell", "--name", cell, *(urls if cell != cells[0] else ()), *files[:2])
-        run("db", "sync", *files)
+        for database in ("api", "cell0", "cell1", "cell1_cell0", "cell1_cell2", "placement"):
+            sql(f"DROP DATABASE IF EXISTS {name}_{database}")
+        self._write(self.file, "nova.conf", api_database="api", database="cell1")
+        self._write(self.placement_file, "placement.conf", placement_database="placement", database="cell1")
+
+    def register_cells(self):
+        """Make the databases, tables and cells that the first pass would make, with another name for cell0's."""
+        for database in ("api", "cell0", "cell1"):
+            sql(f"CREATE DATABASE {self.name}_{database}")
+        cell0 = ("cell", "map_cell0", "--database_connection", get_url(f"{self.name}_cell0"))
+        for words in (("db", "sync"), cell0, ("cell", "create_cell", "--name", "cell1"), ("db", "sync")):
+            run(*words, "--config-file", self.file)
+        return self
 
     def _write(self, path, original, **databases):
         lines = [(ETC / original).read_text(), "[DEFAULT]", f"transport_url = {get_broker()}"]
@@ -82,7 +79,7 @@ class Kilonova:
         """Run `kilonova import compare`, and return its result."""
         urls = [(f"http://controller:{a}/v2.1", f"http://controller:{b}") for a, b in (NOVA_PORTS, SPARE_PORTS)]
         files = ("--config-file", ETC / "nova.conf", "--into", self.file)
-        spare = ("--kilonova", *urls[1]) if {"api", "spare-api"} & self._running else ()
+        spare = ("--kilonova", *urls[1]) if "api" in self._running else ()
         words = (*files, "--nova", *urls[0], *spare, "-f", "json", *options)
         return json.loads(run("import", "compare", *words, code=code))
 
@@ -100,9 +97,9 @@ class Kilonova:
         for name in processes:
             control("call", "await_ready", f"kn-{name}")
 
-    def start_apis(self, ports, prefix=""):
+    def start_apis(self, ports):
         self.start(**{
-            prefix + name: ("controller", name, "--host", CONTROLLER, "--port", port, "--config-file", self.file)
+            name: ("controller", name, "--host", CONTROLLER, "--port", port, "--config-file", self.file)
             for name, port in zip(("api", "metadata"), ports, strict=True)
         })  # fmt: skip
 

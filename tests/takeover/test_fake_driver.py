@@ -8,7 +8,7 @@ from tests.takeover.fake_servers import STATES, TOTAL
 
 @pytest.fixture
 def kilonova(fake_cloud):
-    made = Kilonova("copy", ("cell1", "cell2"), placement=True)
+    made = Kilonova("copy", placement=True)
     yield made
     made.stop()
 
@@ -27,7 +27,7 @@ def test_only_planted_differences_are_found_and_they_block_the_switch(fake_cloud
 
     # Nova numbers an image when its metadata is first read. The next pass would then repair a server with an image.
     planted = named["on-volume"]
-    for cell in ("cell1", "cell2"):
+    for cell in ("cell1", "cell1_cell2"):
         sql(f"UPDATE copy_{cell}.instances SET launch_index = 7, display_description = 'x' WHERE uuid = '{planted}'")
     result = kilonova.compare(code=1)
     assert result["compared"]["server"] == states.total()

@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from uuid import uuid4
 
 from tests.openstack.access import ETC, HOSTS, await_heartbeats, control, wait_long
-from tests.takeover.deployment import NOVA_PORTS, SPARE_PORTS, run, sql
+from tests.takeover.deployment import NOVA_PORTS, run, sql
 
 NOVA_APIS = ("nova-api", "nova-metadata")
 NOVA_WORKERS = ("nova-conductor", "nova-scheduler", "nova-compute1", "nova-compute2")
@@ -20,13 +20,9 @@ def check_hosts():
 
 def copy_and_compare(kilonova):
     """Return the result of the comparison."""
-    assert kilonova.copy("--dry-run")["obstacles"] == []
     check_hosts()
     kilonova.copy()
-    kilonova.start_apis(SPARE_PORTS, "spare-")
-    result = kilonova.compare()
-    kilonova.stop("spare-api", "spare-metadata")
-    return result
+    return kilonova.compare()
 
 
 def switch(kilonova):

@@ -43,7 +43,7 @@ class RealKilonova:
         self._mariadb, self._processes = mariadb, {}
         self._context = multiprocessing.get_context("forkserver")
         self._context.set_forkserver_preload([__name__, *(f"kilonova.wiring.{name}" for name in _SERVICES)])
-        self.file, self.nova_file = Kilonova(NAME).file, ETC / f"{NAME}-from.conf"
+        self.file, self.nova_file = Kilonova(NAME).register_cells().file, ETC / f"{NAME}-from.conf"
         self.file.write_text(self.file.read_text() + _OPTIONS)
         self.nova_file.write_text((ETC / "nova.conf").read_text() + _HEARTBEATS)
         self.databases = {cell: Database(get_url(f"{NAME}_{cell}")) for cell in CELLS}
