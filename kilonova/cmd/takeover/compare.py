@@ -90,7 +90,8 @@ def _create_reader(urls: Sequence[str], ours: Any, conf: Any, transports: Sequen
     users = ServiceUsers(ours)
     to_compute, to_metadata = transports or [users.create_transport("keystone")] * 2
     compute = RestClient(f"compute at {urls[0]}", urls[0], to_compute, users.get_tokens(), microversion="compute")
-    return ApiReader(compute, urls[1], to_metadata, conf.neutron.metadata_proxy_shared_secret)
+    secret = conf.neutron.metadata_proxy_shared_secret
+    return ApiReader(compute, urls[1], to_metadata, secret, conf.api.metadata_cache_expiration)
 
 
 def _print_result(result: Result, form: str) -> None:

@@ -36,17 +36,24 @@ _DETAILED_ACTIONS: Final = 3
 _OPENSTACK_VERSION: Final = "2020-10-14"  # the newest of Nova 29
 
 
+def is_metadata(name: str) -> bool:
+    """Return whether a field is in a response of the metadata API."""
+    return name.startswith(("ec2/", *_OPENSTACK_FILES))
+
+
 @dataclass(frozen=True)
 class ApiReader:
     """One deployment's APIs. Methods raise RemoteUnavailable, and the errors of `RestClient.get` for lists.
 
     secret: the metadata proxy's.
+    cache_seconds: for how long the metadata API may repeat an earlier response.
     """
 
     compute: RestClient
     metadata_url: str
     transport: Transport
     secret: str = field(repr=False)
+    cache_seconds: float = 0.0
     version: str | None = None
 
     def identify(self) -> tuple[str, bool]:

@@ -15,12 +15,13 @@ from functools import partial
 from typing import Final
 
 from kilonova.clients.rest import RemoteUnavailable
+from kilonova.core import clock
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.data_classes import dataclass
 from kilonova.sql.engine import Database
 from kilonova.takeover import records
 from kilonova.takeover.comparing import differences
-from kilonova.takeover.comparing.api_reader import ApiReader, Responses
+from kilonova.takeover.comparing.api_reader import ApiReader, Responses, is_metadata
 from kilonova.takeover.comparing.differences import ABSENT, Acceptance, Difference
 from kilonova.takeover.importing.importer import Progress
 from kilonova.takeover.problems import Report, TakeoverRefused
@@ -97,6 +98,8 @@ class Comparison:
         for _ in range(_ROUNDS - 1):
             if _list_fields(found) <= _list_fields(previous):
                 break
+            if any(is_metadata(row.field) for row in found):
+                clock.sleep(max(reader.cache_seconds for reader in self._readers))
             self._note_repairs(catch_up())
             previous = found
             differing = {difference.subject for difference in found}

@@ -10,9 +10,11 @@ import pytest
 
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.takeover import compare, copier, deployments
+from kilonova.core import clock
 from kilonova.takeover import records
 from kilonova.takeover.comparing import differences
 from kilonova.takeover.comparing.api_reader import ApiReader
+from kilonova.takeover.comparing.comparison import Comparison
 from kilonova.takeover.comparing.differences import ABSENT
 from kilonova.takeover.importing.repairs import Kind
 from kilonova.takeover.problems import Report
@@ -26,6 +28,7 @@ class Reader:
     is_copy: bool
     servers: dict
     version: str = ""
+    cache_seconds: float = 0
     compute, metadata_url = SimpleNamespace(url=str), ""
 
     def identify(self):
@@ -87,6 +90,15 @@ def test_a_repair_explains_only_its_own_fields_of_its_own_server(run_compare):
     result = json.loads(run_compare(3, "-f", "json", code=1))
     assert [row["subject"] for row in result["unexplained"]] == ["server s1", "server s2"]
     assert "Repaired: The keys differ." in [row["reason"] for row in result["explained"]]
+
+
+@pytest.mark.integration
+def test_metadata_that_differs_is_read_again_after_novas_cache_has_expired(monkeypatch):
+    nova, copy = Reader(False, {"s": "cached"}, cache_seconds=15), Reader(True, {"s": "new"})
+    monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
+    monkeypatch.setattr(records, "write_fact", mock.MagicMock())
+    monkeypatch.setattr(clock, "sleep", lambda seconds: seconds >= 15 and nova.servers.update(s="new"))
+    assert Comparison(nova, copy, [], 1, lambda *_: None).run(mock.MagicMock(), Report, "").unexplained == []
 
 
 def test_a_list_goes_on_after_a_server_that_nova_refuses_as_a_marker():
