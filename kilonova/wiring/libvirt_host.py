@@ -131,6 +131,8 @@ class HostGuard:
         self._lock = os.open(self._directory, os.O_RDONLY)
         with suppress(OSError):  # some network file systems cannot lock a directory
             fcntl.flock(self._lock, fcntl.LOCK_SH)
+        if self._host.adopted:
+            self._host.adopted.lock()
         self._periodic.start()
 
     def stop(self) -> None:

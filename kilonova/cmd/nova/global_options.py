@@ -16,6 +16,7 @@ NOVA_VERSION: Final = "34.0.0"
 EXIT_FAILED: Final = 255
 """Nova's exit code for an unexpected error."""
 
+_SYSTEM_FOLDERS: Final = (Path("/etc/nova"), Path("/etc"))
 _LOG_SWITCHES: Final = {
     "debug": "log debug messages",
     "use-syslog": "log to syslog",
@@ -75,10 +76,23 @@ def list_files(program: str, arguments: argparse.Namespace) -> list[Path]:
     given: list[Path | str] = arguments.sources
     sources: list[Path | str] = []
     if not any(isinstance(source, Path) for source in given):
-        sources += map(Path, cfg.find_config_files(project="nova", prog=program))
+        sources += _find_default_files(program)
     if not any(isinstance(source, str) for source in given):
         sources += cfg.find_config_dirs(project="nova", prog=program)
     return [path for one in (*sources, *given) for path in ([one] if isinstance(one, Path) else _list_directory(one))]
+
+
+def _find_default_files(program: str) -> list[Path]:
+    """Leave out the file that locks Nova's nova-compute out of an adopted host, and take the one that it hides."""
+    from oslo_config import cfg
+
+    from kilonova.virt.libvirt.host import compute_id
+
+    found = [*map(Path, cfg.find_config_files(project="nova", prog=program))]
+    if found and compute_id.is_lock(found[-1]):
+        hidden = (folder / found[-1].name for folder in _SYSTEM_FOLDERS)
+        found[-1:] = [path for path in hidden if path.exists()][:1]
+    return found
 
 
 def uses_own_file(arguments: argparse.Namespace) -> bool:

@@ -48,7 +48,7 @@ class AdoptedHost:
     def create(cls, state_path: Path, node: str, uuid: str, *, permanent: bool = False) -> AdoptedHost:
         """Record a host with the name and the UUID of its compute node, and lock nova-compute out."""
         host = cls(state_path, _Record(node, uuid, permanent))
-        compute_id.write(state_path, uuid, locked=True)
+        host.lock()
         host._store(host._record)
         return host
 
@@ -72,11 +72,15 @@ class AdoptedHost:
         with self._lock:
             self._store(msgspec.structs.replace(self._record, set_aside=dict(guests)))
 
+    def lock(self) -> None:
+        """Lock nova-compute out, also after an installer has rewritten `compute_id`."""
+        compute_id.write(self._state_path, self._record.uuid, locked=True)
+
     def make_permanent(self) -> None:
         """Keep nova-compute locked out also after the agent has stopped. Call this before a guest is changed."""
         with self._lock:
             if not self._record.permanent:
-                compute_id.write(self._state_path, self._record.uuid, locked=True)
+                self.lock()
                 self._store(msgspec.structs.replace(self._record, permanent=True))
 
     def unlock_if_unchanged(self) -> None:

@@ -1,12 +1,15 @@
 """The UUID of a host's compute node, in Nova's file `compute_id`.
 
 nova-compute refuses to start unless each such file has a UUID and nothing else. So a prefix locks it out.
+kolla rewrites the file at each start of a container. There, `state_path` is the home directory of nova-compute, which
+therefore reads a `nova-compute.conf` in it. One that cannot be parsed locks it out too.
 """
 
 from __future__ import annotations
 
 import uuid
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +18,7 @@ from kilonova.core import ids
 from kilonova.disk_images import files
 
 _FILE: Final = "compute_id"
+_OPTIONS_FILE: Final = "nova-compute.conf"
 _NAMESPACE: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"
 _LOCK: Final = "Kilonova manages this host, and nova-compute must not start before `kilonova export host`.\n"
 
@@ -45,8 +49,23 @@ def load(host: str, state_path: Path, config_files: Iterable[str]) -> str:
 
 def write(state_path: Path, node: str, *, locked: bool = False) -> None:
     """Write the file in `state_path`. locked: so that nova-compute does not start."""
-    with files.create_atomically(state_path / _FILE) as partial:
-        partial.write_text(_LOCK + node if locked else node)
+    _write(state_path / _FILE, _LOCK + node if locked else node)
+    if locked and not (state_path / _OPTIONS_FILE).exists():
+        _write(state_path / _OPTIONS_FILE, _LOCK)
+    elif not locked and is_lock(state_path / _OPTIONS_FILE):
+        (state_path / _OPTIONS_FILE).unlink()
+
+
+def is_lock(path: Path) -> bool:
+    """Return whether a configuration file is the one that `write` makes."""
+    with suppress(OSError):
+        return path.name == _OPTIONS_FILE and path.read_bytes() == _LOCK.encode()
+    return False
+
+
+def _write(path: Path, text: str) -> None:
+    with files.create_atomically(path) as partial:
+        partial.write_text(text)
         partial.chmod(0o644)  # nova-compute may run as another user
 
 

@@ -1,11 +1,14 @@
 """The lock that keeps nova-compute from starting on an adopted host."""
 
+from argparse import Namespace
 from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
+from oslo_config import cfg
 
 from kilonova.bus.adoption import Adoption
+from kilonova.cmd.nova import global_options
 from kilonova.virt.libvirt.host import compute_id
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
 from kilonova.virt.libvirt.nova import adoption
@@ -18,7 +21,9 @@ NODE = "0123abcd-4567-4000-8000-000000000001"
 
 def can_nova_start(directory):
     assert compute_id.find(directory, ()) == NODE
-    return (directory / "compute_id").read_text() == NODE
+    is_unlocked = (directory / "compute_id").read_text() == NODE
+    assert (directory / "nova-compute.conf").exists() != is_unlocked
+    return is_unlocked
 
 
 @pytest.mark.parametrize("is_changed", [False, True])
@@ -58,3 +63,26 @@ def test_the_lock_outlasts_the_agent_once_the_takeover_is_finished(tmp_path):
     advance(100)
     guard.stop()
     assert (bus.call.call_count, can_nova_start(tmp_path)) == (3, False)
+
+
+def test_the_lock_holds_in_a_container_that_rewrites_compute_id(tmp_path, monkeypatch):
+    host = replace(HOST, node_uuid=NODE, adopted=AdoptedHost.create(tmp_path, "node", NODE, permanent=True))
+    (tmp_path / "compute_id").write_text(NODE)
+    (hidden := tmp_path / "etc/nova-compute.conf").parent.mkdir()
+    hidden.touch()
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(global_options, "_SYSTEM_FOLDERS", [hidden.parent])
+    with pytest.raises(cfg.ConfigFileParseError, match="Kilonova manages this host"):
+        cfg.ConfigOpts()([], project="nova", prog="nova-compute")
+    files = global_options.list_files("nova-compute", Namespace(sources=[]))
+    assert [path for path in files if path.name == hidden.name] == [hidden]
+    guard = libvirt_host.HostGuard(host, tmp_path, None)
+    guard.start()
+    guard.stop()
+    assert not can_nova_start(tmp_path)
+
+
+def test_an_operators_file_in_state_path_is_kept(tmp_path):
+    (own := tmp_path / "nova-compute.conf").write_text("[DEFAULT]\n")
+    AdoptedHost.create(tmp_path, "node", NODE).delete()
+    assert own.read_text() == "[DEFAULT]\n"
