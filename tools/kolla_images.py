@@ -69,9 +69,7 @@ class Builder:
             shutil.copy(source / f"requirements/{lock}.lock", context / "requirements")
         for path in context.rglob("*"):  # whatever the umask of the checkout was
             path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
-        options = [f"--build-arg=BASE={_BASE}", f"--secret=id=certificates,src={_find_certificates()}"]
-        if index := os.environ.get("PIP_INDEX_URL"):
-            options.append(f"--build-arg=PIP_INDEX_URL={index}")
+        options = [f"--build-arg=BASE={_BASE}", *list_pip_options()]
         for name in (*NAMES, *helpers):
             if name in _SHARED:
                 self.podman("tag", format_name(_SHARED[name], version), format_name(name, version))
@@ -115,6 +113,10 @@ def build(source: Path, wheel: Path, target: Path, version: str) -> Path:
         return builder.save(version, target)
 
 
-def _find_certificates() -> str:
-    """Return the file with the CAs that this machine trusts, which pip needs behind a proxy."""
-    return os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt"
+def list_pip_options() -> list[str]:
+    """Return the options of a build that give pip this machine's index, and the CAs that it needs behind a proxy."""
+    trusted = (
+        os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt"
+    )
+    index = os.environ.get("PIP_INDEX_URL")
+    return [f"--secret=id=certificates,src={trusted}", *([f"--build-arg=PIP_INDEX_URL={index}"] if index else [])]

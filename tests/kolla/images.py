@@ -1,6 +1,7 @@
 """Builds the images of `make test-kolla` in build/kolla/storage, where the hosts find them.
 
 The tag `current` is the working tree. `next` stands for a later release: each of its databases has one more revision.
+The images in `openstack.kolla` stand for kolla's own.
 """
 
 import shutil
@@ -16,6 +17,9 @@ from tools.migration import DATABASES
 STORAGE = ROOT / "build/kolla/storage"
 NEW_COLUMN = "from_next_release"
 TABLES = {"api": "instance_mappings", "cell": "instances", "placement": "allocations"}
+OPENSTACK_USERS = {"nova-api": "root", "placement-api": "root"} | dict.fromkeys(
+    ("nova-conductor", "nova-scheduler", "nova-novncproxy", "nova-compute"), "nova"
+)
 REVISION = """import sqlalchemy as sa
 from alembic import op
 
@@ -37,6 +41,20 @@ def add_revisions(wheel):
             archive.writestr(zipfile.ZipInfo(name), text)
 
 
+def format_name(name):
+    return f"localhost/openstack.kolla/{name}:test"
+
+
+def build_openstack(builder, context):
+    pip = kolla_images.list_pip_options()
+    builder.build_image(context, "nova-venv", *pip, f"--tag={format_name('nova-venv')}")  # or it would be pruned
+    for name, user in OPENSTACK_USERS.items():
+        values = (f"PROJECT={name.partition('-')[0]}", f"NAME={name}", f"RUN_AS={user}")
+        options = (*pip, *(f"--build-arg={value}" for value in values), f"--tag={format_name(name)}")
+        builder.build_image(context, "openstack-service", *options)
+    builder.podman("tag", kolla_images.format_name("nova-ssh", "current"), format_name("nova-ssh"))
+
+
 def build(folder):
     wheel = next(file for file in distribution.build(ROOT, folder) if file.suffix == ".whl")
     with kolla_images.open_builder(STORAGE) as builder:
@@ -48,9 +66,12 @@ def build(folder):
         for name in ("Containerfile", "qemu-hook"):
             shutil.copy(Path(__file__).with_name(name), context)
         shutil.copy(ROOT / "tests/openstack/setup/qemu-system-x86_64", context)
+        shutil.copy(ROOT / "requirements/nova.lock", context)
         for name in ("kolla-toolbox", "nova-libvirt"):
-            tag = f"--tag=localhost/openstack.kolla/{name}:test"
-            builder.build_image(context, name, tag, f"--build-arg=VENV={ROOT}/.venv-kolla-ansible")
+            builder.build_image(
+                context, name, f"--tag={format_name(name)}", f"--build-arg=VENV={ROOT}/.venv-kolla-ansible"
+            )
+        build_openstack(builder, context)
         builder.podman("image", "prune", "--force")
 
 

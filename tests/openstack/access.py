@@ -36,6 +36,11 @@ def control(*words):
     return output(CLOUD, *words)
 
 
+def read_manual(page, heading, number=1):
+    """Return a block of code from a section of a page in docs/deploy."""
+    return control("call", "manual", f"deploy/{page}", heading, str(number))
+
+
 def account(group, user, project="service"):
     """An option group with the credentials of a user."""
     return (

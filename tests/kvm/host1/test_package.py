@@ -6,7 +6,7 @@ from kilonova import __version__
 from tests.kvm.guests import Guest
 from tests.kvm.hosts import AGENT, AGENT_FILE, INSTANCES
 from tests.kvm.packages import NEXT_REVISION, NEXT_VERSION, PACKAGE, build_next_version
-from tests.openstack.access import control, wait_long
+from tests.openstack.access import read_manual, wait_long
 
 PLACEMENT, PLACEMENT_FILE = "kilonova-placement", "/etc/kilonova/placement.conf"
 DATABASE = "/var/lib/kilonova/placement.db"
@@ -14,10 +14,6 @@ HELPER = "/etc/apparmor.d/usr.lib.libvirt.virt-aa-helper"
 INCLUDES = "/etc/apparmor.d/local/usr.lib.libvirt.virt-aa-helper /etc/apparmor.d/local/abstractions/libvirt-qemu"
 SAVED = "/var/backups/kilonova"
 UNITS = "systemctl list-units --plain --no-legend --state=active,activating 'kilonova-*' | cut -d ' ' -f 1"
-
-
-def read_manual(page, heading, number=1):
-    return control("call", "manual", f"deploy/{page}", heading, str(number))
 
 
 def get_pid(host, unit):

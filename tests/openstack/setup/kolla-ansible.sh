@@ -73,9 +73,12 @@ write_passwords() {
 }
 
 allow_kolla_in_rabbitmq() {
-    local control=/usr/lib/rabbitmq/bin/rabbitmqctl
+    local control=/usr/lib/rabbitmq/bin/rabbitmqctl name
     export RABBITMQ_CONF_ENV_FILE=/run/empty
-    $control await_startup && $control add_vhost / && $control set_permissions -p / openstack '.*' '.*' '.*'
+    $control await_startup || return
+    for name in / /kilonova; do
+        $control add_vhost $name && $control set_permissions -p $name openstack '.*' '.*' '.*' || return
+    done
 }
 
 up_kilonova() {
