@@ -115,8 +115,7 @@ def build(source: Path, wheel: Path, target: Path, version: str) -> Path:
 
 def list_pip_options() -> list[str]:
     """Return the options of a build that give pip this machine's index, and the CAs that it needs behind a proxy."""
-    trusted = (
-        os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt"
-    )
+    usual = ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt"
+    trusted = os.environ.get("PIP_CERT") or usual
     index = os.environ.get("PIP_INDEX_URL")
     return [f"--secret=id=certificates,src={trusted}", *([f"--build-arg=PIP_INDEX_URL={index}"] if index else [])]

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 KOLLA, CONTROLLER = ETC / "kolla", "host1"
+OTHER_CONTAINERS = ("kolla_toolbox", "nova_libvirt", "nova_ssh", "placement_api")
 OPERATIONS = ("migrate_live", "resize")
 
 
@@ -41,10 +42,8 @@ def on_host(host, commands):
 
 def list_products():
     """Return whose images the running containers of Nova's services have."""
-    rows = (
-        row for (_, name), row in inspect_containers().items() if name.startswith("nova") and name != "nova_libvirt"
-    )
-    return {row["ImageName"].split("/")[1] for row in rows if row["State"]["Running"] and "ssh" not in row["Name"]}
+    rows = (row for row in inspect_containers().values() if row["Name"] not in OTHER_CONTAINERS)
+    return {row["ImageName"].split("/")[1] for row in rows if row["State"]["Running"]}
 
 
 @pytest.fixture(scope="module")
