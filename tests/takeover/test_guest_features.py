@@ -44,8 +44,8 @@ def project(kilonova, tmp_path):
         yield made
 
 
-def list_hybrid_links(host):
-    return [name for name in control("on", host, "ls", "/sys/class/net").split() if name.startswith(("qbr", "qv"))]
+def list_hybrid_links(host, prefixes=("qbr", "qv")):
+    return [name for name in control("on", host, "ls", "/sys/class/net").split() if name.startswith(prefixes)]
 
 
 def in_parallel(*functions):
@@ -139,7 +139,7 @@ def test_shares_and_the_disk_that_a_resize_has_added_keep_their_data(kilonova, p
     with two_hosts.without_options():  # Kilonova refuses file_backed_memory, and needs it for no share
         take_over(kilonova, running)
     without_disk, *_ = in_parallel(
-        lambda: special_guests.resize_to_ephemeral(*create(project, "no-local")[:2]),
+        lambda: on_host1(special_guests.resize_to_ephemeral(*create(project, "no-local")[:2])),
         lambda: nfs.operate("hard_reboot", "resize"),
         lambda: cephfs.operate("hard_reboot") or cephfs.detach(),
         lambda: local.operate("migrate_live", "resize"),
@@ -154,6 +154,28 @@ def test_shares_and_the_disk_that_a_resize_has_added_keep_their_data(kilonova, p
     nfs.detach()
     wait_long(lambda: not nfs.list_rules(), explain=nfs.list_rules)
     assert not any("/nova/mnt/" in control("on", host, "cat", "/proc/mounts") for host in HOSTS)
+
+
+def test_nova_starts_the_guests_whose_ports_kilonova_has_plugged(kilonova, project):
+    two_hosts.restart_nova_compute(project.admin, "")
+    before = [list_hybrid_links(host, ("qbr", "qv", "tap")) for host in HOSTS]
+    take_over(kilonova, [])
+    running, suspended, stopped, plain = made = guests.boot(project, ["plain"] * 4)
+    in_parallel(*(partial(on_host1, guest) for guest in made[:3]))
+    if plain.server.host == "host1":
+        plain.operate("migrate_live")
+    in_parallel(*(partial(guest.operate, "suspend_and_resume", "hard_reboot") for guest in (running, plain)))
+    suspended.server.act("suspend", then="SUSPENDED")
+    stopped.server.act("os-stop", then="SHUTOFF")
+
+    give_back(kilonova, project, [running, plain], f"{kilonova.name}_back")
+    in_parallel(
+        *(partial(guest.operate, "suspend_and_resume", "stop_and_start") for guest in (running, plain)),
+        lambda: suspended.operate("resume", "hard_reboot"),
+        lambda: stopped.operate("start"),
+    )
+    project.clear()
+    wait_long(lambda: [list_hybrid_links(host, ("qbr", "qv", "tap")) for host in HOSTS] == before)
 
 
 def test_tpms_encrypted_volumes_and_raw_disks_keep_their_keys_and_data(kilonova, project):

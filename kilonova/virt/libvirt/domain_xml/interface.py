@@ -1,7 +1,7 @@
 """Builds the XML of a guest's network interfaces.
 
-Except for its bandwidth limits, a tap's XML does not depend on what the tap is connected to. So a guest can migrate
-between hosts that plug it differently.
+What a guest sees of a tap does not depend on what the tap is connected to. So it can migrate between hosts that plug it
+differently.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import bindings, sr_iov
 
+_BACK_END: Final = ("source", "target", "virtualport", "script")
 _MAX_TAP_QUEUES: Final = 256
 _SMALL_PAGE_KB: Final = 4
 
@@ -48,9 +49,18 @@ def count_queues(host: Hypervisor, spec: GuestSpec) -> int:
     return 1
 
 
+def set_tap(interface: ET.Element, tap: str, bridge: str | None) -> None:
+    """Let an interface use an existing tap. With the name of a Linux bridge, libvirt creates the tap on that."""
+    interface[:] = [child for child in interface if child.tag not in _BACK_END]
+    interface.set("type", "bridge" if bridge else "ethernet")
+    put(interface, "source/@bridge", bridge)
+    put(interface, "target/@dev", tap)
+    put(interface, "target/@managed", None if bridge else "no")
+
+
 def _build_tap(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
-    interface = ET.Element("interface", type="ethernet")
-    add(interface, "target", dev=host.get_tap_name(vif.id), managed="no")
+    interface = ET.Element("interface")
+    set_tap(interface, host.get_tap_name(vif.id), bindings.find_bridge_for_libvirt(host, vif))
     properties.apply(properties.INTERFACE_PROPERTIES, spec, interface)
     if bindings.has_tap_on_open_vswitch(vif) and properties.OUTBOUND_AVERAGE.get_value(spec):
         limits = next(interface.iterfind("bandwidth"))  # `network.bandwidth` applies this one

@@ -6,6 +6,7 @@ from typing import Final
 
 from kilonova.bus.guest import Vif
 from kilonova.virt.driver import GuestFailed
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import sr_iov
 
 TRUNK_BRIDGE_PREFIX: Final = "tbr-"
@@ -33,6 +34,26 @@ def has_tap(vif: Vif) -> bool:
 def is_hybrid(vif: Vif) -> bool:
     """Return whether the port's tap needs a Linux bridge of its own, on which Neutron's iptables rules apply."""
     return vif.vif_type == "ovs" and has_tap(vif) and bool(vif.details.get("ovs_hybrid_plug"))
+
+
+def find_linux_bridge(vif: Vif) -> str | None:
+    """Return the Linux bridge that the port's tap joins, if there is one."""
+    if is_hybrid(vif):
+        return f"qbr{vif.id[:11]}"
+    if vif.vif_type == "bridge":
+        return str(vif.details.get("bridge_name") or f"brq{vif.network.id[:11]}")
+    return None
+
+
+def find_bridge_for_libvirt(host: Hypervisor, vif: Vif, *, for_nova: bool = False) -> str | None:
+    """Return the Linux bridge on which libvirt creates the port's tap for each run of the guest, if it does.
+
+    It does on an adopted host: after the way back, nova-compute could not start a guest whose tap has outlasted it.
+    An unprivileged libvirt cannot.
+
+    for_nova: the host goes to Nova, whether or not it was adopted.
+    """
+    return find_linux_bridge(vif) if host.tap_owner is None and (for_nova or host.adopted) else None
 
 
 def has_tap_on_open_vswitch(vif: Vif) -> bool:

@@ -35,12 +35,14 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     replugged = host.os_vif is not None and os_vif_ports.read_record(host, tap) != port and not _has_carrier(link)
     # libvirt deletes the taps of Nova's guests when they stop. A userspace datapath would not open the new tap.
     lost_tap = link is None and port is not None and bindings.has_tap(vif) and not port.hybrid
-    if replugged or lost_tap or (link is not None and _is_multi_queue(link) != multi_queue):
+    of_libvirt = bindings.find_bridge_for_libvirt(host, vif) is not None and not _has_carrier(link)
+    if replugged or lost_tap or (link is not None and (of_libvirt or _is_multi_queue(link) != multi_queue)):
         _delete(host, tap, vif.vif_type if port is None else "ovs")
         link = None
     if port is not None and host.os_vif is not None:
         os_vif_ports.write_record(host, port)
-    if bindings.has_tap(vif):
+    has_tap, bridge = bindings.has_tap(vif) and not of_libvirt, bindings.find_linux_bridge(vif)
+    if has_tap:
         if link is None:
             owner = () if host.tap_owner is None else ("user", str(host.tap_owner))
             host.run(["ip", "tuntap", "add", tap, "mode", "tap", *owner, *(["multi_queue"] if multi_queue else [])])
@@ -51,9 +53,11 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
         bandwidth.release(host, spec, vif)
         if host.os_vif is None:
             bandwidth.protect_inbound_limit(host, spec, tap)
-    elif vif.vif_type == "bridge":
-        _join_linux_bridge(host, vif)
-    if bindings.has_tap(vif):
+    elif bridge and not domains.wait_until(lambda: bridge in _list_links(host), _BRIDGE_SECONDS):
+        raise GuestFailed(reason=f"the network service has not made the bridge for port {vif.id}")
+    if has_tap and bridge:
+        host.run(["ip", "link", "set", tap, "master", bridge])
+    if has_tap:
         host.run(["ip", "link", "set", tap, "up"])
 
 
@@ -63,6 +67,14 @@ def adopt(host: Hypervisor, server: str, vif: Vif) -> None:
         os_vif_ports.write_record(host, PluggedPort.from_vif(host, server, vif))
     if bindings.has_tap(vif) and (tap := host.get_tap_name(vif.id)) in _list_links(host):
         host.run(["ip", "link", "set", tap, "alias", _format_alias(host, server, vif)])
+
+
+def delete_bridged_taps(host: Hypervisor, vifs: Collection[Vif]) -> None:
+    """Delete those taps of an inactive guest that Nova lets libvirt create. The bridges stay."""
+    taps = {host.get_tap_name(vif.id) for vif in vifs if bindings.find_bridge_for_libvirt(host, vif, for_nova=True)}
+    for tap, link in _list_links(host).items() if taps else ():
+        if tap in taps and not _has_carrier(link):
+            host.run(["ip", "link", "delete", tap])
 
 
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
@@ -156,21 +168,12 @@ def _delete(host: Hypervisor, tap: str, vif_type: str | None) -> None:
         os_vif_ports.delete_record(host, tap)
 
 
-def _join_linux_bridge(host: Hypervisor, vif: Vif) -> None:
-    bridge = vif.details.get("bridge_name") or f"brq{vif.network.id[:11]}"
-    if not domains.wait_until(lambda: bridge in _list_links(host), _BRIDGE_SECONDS):
-        raise GuestFailed(reason=f"the network service has not made the bridge for port {vif.id}")
-    host.run(["ip", "link", "set", host.get_tap_name(vif.id), "master", bridge])
-
-
 def _join_with_os_vif(host: Hypervisor, port: PluggedPort) -> None:
     bridge, inner, outer = map(port.get_link_name, ("qbr", "qvb", "qvo"))
     veth = _list_links(host).get(inner) if port.hybrid else None
     if veth is not None and (veth.get("master") != bridge or not os_vif_ports.find_bridge(host, outer)):
         host.run(["ip", "link", "delete", inner])  # os-vif takes the veth pair of a killed agent for a plugged port
     os_vif_ports.plug(host, port)
-    if port.hybrid:
-        host.run(["ip", "link", "set", host.get_tap_name(port.id), "master", bridge])
 
 
 def _join_with_ovs_vsctl(host: Hypervisor, port: PluggedPort) -> None:

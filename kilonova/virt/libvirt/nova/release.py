@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
-from kilonova.bus.guest import GuestSpec
+from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.disk_images import files, qemu_img
-from kilonova.virt.libvirt.guest import device_paths, domains, tpm_encryption
+from kilonova.virt.libvirt.guest import device_paths, domains, nova_definitions, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain
 from kilonova.virt.libvirt.migration import live_migration_data, tpm
+from kilonova.virt.libvirt.network import bindings, interfaces
 from kilonova.virt.libvirt.nova import adoption, inspection, remedies
 from kilonova.virt.libvirt.nova.inspection import HostObstacle
 from kilonova.virt.libvirt.privileged import as_root
@@ -28,6 +29,7 @@ LOG = logging.getLogger(__name__)
 _CONVERTED: Final = "converted."
 _TPM_SECRET: Final = "devices/tpm/backend/encryption"
 _STOP: Final = "Stop its server; this command then converts it."
+_STOP_OR_MIGRATE: Final = "Stop its server, or migrate it live to a host that was adopted from Nova."
 _MOVE: Final = (
     "Give the agent and nova-compute the images_type of its disks, or migrate its server to a host that has it. Or "
     "shelve and offload the server until Nova runs, which deletes its ephemeral disks."
@@ -65,8 +67,9 @@ def _check_guest(host: Hypervisor, domain: Domain, record: Record) -> Iterator[t
         elif domain.isActive() or domain.hasManagedSaveImage():
             yield problem, _STOP if domain.isActive() else f"Resume its server. {_STOP}"
     elif domain.isActive() and not _is_being_converted(host, xml, directory) and _has_relative_base(directory):
-        remedy = "Stop its server, or migrate it live to a host that was adopted from Nova."
-        yield "Its disk names its image by a relative path, with which Nova cannot take snapshots.", remedy
+        yield "Its disk names its image by a relative path, with which Nova cannot take snapshots.", _STOP_OR_MIGRATE
+    if domain.isActive() and any(_has_lasting_tap(host, xml, vif) for vif in record.spec.vifs):
+        yield "Its tap on a Linux bridge would outlast it, and Nova could not start it again.", _STOP_OR_MIGRATE
     if xml.find("devices/tpm") is not None:
         yield from _check_tpm(host, domain, xml, record.spec)
     if record.spec.shares and xml.find("memoryBacking/hugepages") is None:  # only nova-compute's file has the option
@@ -79,6 +82,11 @@ def _check_tpm(host: Hypervisor, domain: Domain, xml: ET.Element, spec: GuestSpe
         yield "Its TPM has no key in a key manager, which Nova needs.", remedy
     elif domain.isActive() and xml.find(f"{_TPM_SECRET}[@secret='{key}']") is None:
         yield "It names the key of its TPM in a way with which Nova cannot resume or migrate it.", _STOP
+
+
+def _has_lasting_tap(host: Hypervisor, xml: ET.Element, vif: Vif) -> bool:
+    element = interfaces.find_element(xml, vif) if bindings.find_bridge_for_libvirt(host, vif, for_nova=True) else None
+    return element is not None and element.find("target[@managed='no']") is not None
 
 
 def _has_relative_base(directory: GuestDirectory) -> bool:
@@ -99,6 +107,8 @@ def release(host: Hypervisor) -> None:
         if not domain.isActive():
             _convert_disks(host, domain, directory)
             _convert_tpm(host, domain, record.spec)
+            nova_definitions.convert(host, domain, for_nova=True)
+            interfaces.delete_bridged_taps(host, record.spec.vifs)
         if _has_relative_base(directory):
             as_root.grant_access(directory.root_disk)
             base = image_cache.get_path(host, str(image_cache.get_backing_name(directory.root_disk)))
