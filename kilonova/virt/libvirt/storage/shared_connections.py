@@ -96,16 +96,17 @@ def list_references(host: Hypervisor, server: str, device: str) -> list[Connecti
 
 
 def get_mount_point(host: Hypervisor, export: str) -> Path:
-    """Return an export's mount point. A new one is equal on hosts with equal settings, as live migration requires."""
+    """Return an export's mount point. An adopted host chooses Nova's, so that Nova unmounts it after the way back."""
     with suppress(FileNotFoundError):  # nova-compute has chosen another one, or the option has changed
         if recorded := ConnectionReference.for_device(host, export, "", "any").details_file.read_text():
             return Path(recorded)
-    return Path(host.settings.nfs_mount_point_base or host.instances_path.parent / "mnt") / _hash_address(export)
+    name = _hash_as_nova(export) if host.adopted else _hash_address(export)
+    return Path(host.settings.nfs_mount_point_base or host.instances_path.parent / "mnt") / name
 
 
 def is_named_after(point: Path, export: str) -> bool:
     """Return whether a mount point has a name that Kilonova or Nova gives to that of an export."""
-    return point.name in (_hash_address(export), hashlib.md5(export.encode(), usedforsecurity=False).hexdigest())
+    return point.name in (_hash_address(export), _hash_as_nova(export))
 
 
 def mount(host: Hypervisor, reference: ConnectionReference, export: str, *options: str) -> Path:
@@ -166,3 +167,7 @@ def get_directory(host: Hypervisor) -> Path:
 
 def _hash_address(address: str) -> str:
     return hashlib.sha256(address.encode()).hexdigest()
+
+
+def _hash_as_nova(export: str) -> str:
+    return hashlib.md5(export.encode(), usedforsecurity=False).hexdigest()

@@ -12,6 +12,7 @@ from kilonova.cmd.nova import global_options
 from kilonova.virt.libvirt.host import compute_id
 from kilonova.virt.libvirt.host.adopted_host import AdoptedHost
 from kilonova.virt.libvirt.nova import adoption
+from kilonova.virt.libvirt.storage import shared_connections
 from kilonova.wiring import libvirt_host
 from tests.support.waiting import advance
 from tests.unit.virt.libvirt.sample_domains import HOST
@@ -86,3 +87,8 @@ def test_an_operators_file_in_state_path_is_kept(tmp_path):
     (own := tmp_path / "nova-compute.conf").write_text("[DEFAULT]\n")
     AdoptedHost.create(tmp_path, "node", NODE).delete()
     assert own.read_text() == "[DEFAULT]\n"
+
+
+def test_an_adopted_host_mounts_an_export_where_nova_will_unmount_it(tmp_path):
+    host = replace(HOST, instances_path=tmp_path / "instances", adopted=AdoptedHost.create(tmp_path, "node", NODE))
+    assert shared_connections.get_mount_point(host, "nfs:/volumes") == tmp_path / "mnt/1593b5f4df829703677b139879cc7c1a"
