@@ -5,13 +5,12 @@ from __future__ import annotations
 import hashlib
 import logging
 from collections.abc import Mapping
-from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from kilonova.bus.adoption import AdoptHost, Adoption, adopt_host
-from kilonova.bus.guest import GuestSpec
+from kilonova.bus.guest import UNBOUND, GuestSpec
 from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network import port_binding
@@ -25,8 +24,6 @@ from kilonova.sql.engine import Database
 from kilonova.workflows.steps import disks, guest_shares, guest_spec
 
 LOG = logging.getLogger(__name__)
-
-_UNBOUND: Final = (None, "unbound", port_binding.BINDING_FAILED)
 
 
 def build_handlers(api: ApiContext, cell: Database) -> dict[str, Handler]:
@@ -93,7 +90,7 @@ def _describe(api: ApiContext, cell: Database, request: AdoptHost, uuid: str) ->
 
 def _refresh_failed_bindings(api: ApiContext, cell: Database, server: Server) -> None:
     """Read the bindings again that Nova has cached while they had failed, or that an operator has corrected since."""
-    if not (failed := {vif["id"] for vif in server.network_info if vif.get("vif_type") in _UNBOUND}):
+    if not (failed := {vif["id"] for vif in server.network_info if vif.get("vif_type") in UNBOUND}):
         return
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid) if port["id"] in failed}
     with cell.write() as connection:

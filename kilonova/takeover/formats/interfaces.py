@@ -11,8 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
+from kilonova.bus.guest import UNBOUND as UNBOUND
 from kilonova.clients.network import Network
-from kilonova.compute.servers.network.port_binding import BINDING_FAILED, MIGRATING_TO, Vif
+from kilonova.compute.servers.network.port_binding import MIGRATING_TO, Vif
 from kilonova.core.pci.ports import DEVICE_PROFILE_KEY
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.port_resources import get_allocated
@@ -22,8 +23,6 @@ _DEVICE_KEYS: Final = (
     "capabilities", "card_serial_number", "device_mac_address", "pci_slot", "pci_vendor_info", "pf_mac_address",
     "physical_network", "vf_num",
 )  # fmt: skip
-UNBOUND: Final = (None, "", "unbound", BINDING_FAILED)
-"""The binding types of a port that no host can plug."""
 _PORT_FIELDS: Final = (
     "id", "device_id", "device_owner", "network_id", "mac_address", "fixed_ips", "status", "admin_state_up",
     "created_at", "binding:vif_type", "binding:vif_details", "binding:vnic_type", "binding:profile",

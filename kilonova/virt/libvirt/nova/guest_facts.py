@@ -14,7 +14,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 from msgspec.structs import replace
 
-from kilonova.bus.guest import GuestSpec
+from kilonova.bus.guest import UNBOUND, GuestSpec
 from kilonova.core.pci.mdev import MediatedDevice
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.host import CellFacts
@@ -106,7 +106,7 @@ def find_conflicts(
     for volume in sorted(facts.volumes.keys() - {disk.volume_id for disk in spec.disks}):
         remedy = "Unmount the volume in the guest, and run `virsh detach-disk --persistent` for its target."
         yield f"It has the volume {volume} as {facts.volumes[volume]}, and its server has not.", remedy
-    unbound = [vif for vif in spec.vifs if vif.vif_type in (None, "unbound", "binding_failed")]
+    unbound = [vif for vif in spec.vifs if vif.vif_type in UNBOUND]
     for vif in unbound:
         yield f"Its port {vif.id} has the binding type {vif.vif_type}.", remedies.REBIND
     bound = replace(spec, vifs=tuple(vif for vif in spec.vifs if vif not in unbound))
