@@ -78,16 +78,19 @@ def confirm_claim(host: Hypervisor, server: str) -> None:
     ownership.confirm(host, host.get_directory(server))
 
 
-def validate(host: Hypervisor, guest: GuestSpec, cells: Sequence[CellFacts] | None = None) -> None:
+def validate(
+    host: Hypervisor, guest: GuestSpec, cells: Sequence[CellFacts] | None = None, drives: Sequence[Drive] = ()
+) -> None:
     """Raise GuestAborted or GuestFailed if the guest's flavor or image is refused. Changes nothing.
 
     cells: the host's NUMA nodes, if it is another machine.
+    drives: those to check with it.
     """
     support_matrix.check(guest)
     if not guest.strict:  # only the image is new
         support_matrix.check(replace(guest, strict=True, flavor={}, vifs=(), disks=(), accelerators=()))
     domain.build_domain_xml(
-        host, Record.from_spec(guest), (), cells=resources.get_cells(host) if cells is None else cells
+        host, Record.from_spec(guest), drives, cells=resources.get_cells(host) if cells is None else cells
     )
 
 

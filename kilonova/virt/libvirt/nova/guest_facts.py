@@ -19,9 +19,7 @@ from kilonova.core.pci.mdev import MediatedDevice
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt import validation
-from kilonova.virt.libvirt.domain_xml import domain
 from kilonova.virt.libvirt.guest import domains, lifecycle
-from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.set_aside import format_pci_address
 from kilonova.virt.libvirt.network import interfaces
@@ -111,8 +109,7 @@ def find_conflicts(
         yield f"Its port {vif.id} has the binding type {vif.vif_type}.", remedies.REBIND
     bound = replace(spec, vifs=tuple(vif for vif in spec.vifs if vif not in unbound))
     try:
-        lifecycle.validate(host, bound, cells)
-        domain.build_domain_xml(host, Record.from_spec(bound), validation.plan_drives(bound), cells=cells)
+        lifecycle.validate(host, bound, cells, validation.plan_drives(bound))
         for vif in bound.vifs:
             interfaces.check_binding(host, vif)
     except (GuestAborted, GuestFailed) as error:
