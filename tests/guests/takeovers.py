@@ -1,6 +1,6 @@
 """Fixtures: a host that changes between Nova and an agent. `release` makes its guests Nova's."""
 
-import shlex
+import os
 import subprocess
 from contextlib import closing
 from dataclasses import replace
@@ -37,6 +37,9 @@ class Takeover:
             self._host, keys=keys or self._host.keys, settings=replace(self._host.settings, **settings)
         )
 
+    def change_host(self, **changes):
+        self._host = replace(self._host, **changes)
+
     def open_driver(self):
         return closing(LibvirtDriver([replace(self.host, connection=Connection(self.host.connection.uri))]))
 
@@ -64,9 +67,12 @@ class Takeover:
         self.reasons = self.reasons if request.set_aside is None else request.set_aside
         return Adoption("node", guests=tuple(self.specs[uuid] for uuid in request.guests if uuid in self.specs))
 
-    def run(self, command):
-        words = shlex.split(command.replace("virsh", f"virsh --connect {self.host.connection.uri}"))
-        subprocess.run(words, check=True, capture_output=True)
+    def run(self, command, **variables):
+        """Run a line in a shell whose virsh reaches the host, and return its output."""
+        variables = os.environ | variables | {"VIRSH_DEFAULT_CONNECT_URI": self.host.connection.uri}
+        result = subprocess.run(["sh", "-c", command], env=variables, capture_output=True, text=True, check=False)
+        assert result.returncode == 0, f"{command}: {result.stdout}{result.stderr}"
+        return result.stdout
 
 
 @pytest.fixture
@@ -82,8 +88,9 @@ def takeover(hosts, driver, tmp_path):
 
 
 @pytest.fixture
-def tpm_spec(hosts, takeover):
+def tpm_spec(hosts, takeover, monkeypatch):
     """A guest whose host keeps the key of its TPM."""
+    monkeypatch.setattr("kilonova.clients.keys.is_installed", lambda: True)  # the key manager is a mock
     stored = {}
     takeover.change(Mock(store=lambda _name, value, _token: stored.setdefault(value, ids.new_uuid())))
     specs = {"hw:tpm_version": "2.0", "hw:tpm_secret_security": "host"}

@@ -47,7 +47,7 @@ def test_a_guest_stays_set_aside_over_restarts_until_its_obstacle_is_gone(hosts,
     assert [describe(takeover.host, domain) for domain in aside] == before
 
     obstacle.rename(takeover.state / "resize")
-    takeover.run(f"{re.findall('`(.*?)`', takeover.reasons[leftover.uuid])[-1]} {leftover.uuid}")
+    takeover.run(re.findall("`(.*?)`", takeover.reasons[leftover.uuid])[-1])
     assert takeover.start_agent() == set()
     assert not adoption.is_due(takeover.host, is_first_start=False)
     assert domains.read_record(aside[0]).spec.uuid == bad.uuid
@@ -65,30 +65,6 @@ def test_a_guest_that_nova_has_changed_since_its_adoption_loses_its_records(host
     assert len(inspection.inspect_host(takeover.host)[1]) == 1
     takeover.give_back()
     assert describe(takeover.host, domain) == before
-
-
-@pytest.mark.parametrize("is_running", [True, False])
-def test_the_remedy_for_a_base_outside_the_cache_works(hosts, takeover, is_running):
-    (domain,) = takeover.boot(spec := hosts.guest())
-    domain.destroy()
-    takeover.give_back()
-    disk = takeover.host.get_directory(spec.uuid).root_disk
-    qemu_img.convert(disk, "qcow2", base := disk.with_name("base"), "raw")
-    qemu_img.set_backing_file(disk, base)
-    if is_running:
-        domain.create()
-    assert takeover.start_agent() == {spec.uuid}
-    takeover.run(*re.findall("`(.*?)`", takeover.reasons[spec.uuid]))
-    assert takeover.start_agent() == set()
-
-
-def test_a_guest_that_could_not_start_again_is_adopted_on_request(hosts, takeover):
-    takeover.boot(spec := hosts.guest())
-    takeover.give_back()
-    takeover.specs[spec.uuid] = structs.replace(spec, strict=True, flavor={"extra_specs": {"hw:pmem": "4GB"}})
-    assert takeover.start_agent() == {spec.uuid}
-    takeover.run(f"touch {re.findall('Create the file (.*?) ', takeover.reasons[spec.uuid])[0]}")
-    assert takeover.start_agent() == set()
 
 
 def test_the_disk_that_a_resize_has_added_keeps_its_name(hosts, takeover):

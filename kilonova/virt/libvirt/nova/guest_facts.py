@@ -27,10 +27,7 @@ from kilonova.virt.libvirt.nova import inspection, remedies
 from kilonova.virt.libvirt.storage import disks
 
 _MDEVS: Final = Path("/sys/bus/mdev/devices")
-UNKNOWN_SERVER: Final = (
-    "Its server is deleted, unknown or on another host.",
-    f"{remedies.UNDEFINE} Its disks stay.",
-)
+UNKNOWN_SERVER: Final = ("Its server is deleted, unknown or on another host.", remedies.UNDEFINE)
 
 
 class GuestFacts(msgspec.Struct, frozen=True):
@@ -97,13 +94,11 @@ def find_conflicts(
     }
     for name, target in facts.local_disks.items():
         if name.startswith(("disk.eph", "disk.local")) and name not in expected:
-            remedy = f"Copy its data elsewhere, and run `virsh detach-disk --persistent {facts.name} {target}`."
-            yield f"It has the disk {name} as {target}, and its server has not.", remedy
+            yield f"It has the disk {name} as {target}, and its server has not.", remedies.DETACH_DISK
         elif name.startswith(("disk.eph", "disk.local")) and expected[name][2:] != target[2:]:
             yield f"Its {name} is {target}, and its server says {expected[name]}.", remedies.HARD_REBOOT
     for volume in sorted(facts.volumes.keys() - {disk.volume_id for disk in spec.disks}):
-        remedy = "Unmount the volume in the guest, and run `virsh detach-disk --persistent` for its target."
-        yield f"It has the volume {volume} as {facts.volumes[volume]}, and its server has not.", remedy
+        yield f"It has the volume {volume} as {facts.volumes[volume]}, and its server has not.", remedies.DETACH_VOLUME
     unbound = [vif for vif in spec.vifs if vif.vif_type in UNBOUND]
     for vif in unbound:
         yield f"Its port {vif.id} has the binding type {vif.vif_type}.", remedies.REBIND

@@ -54,11 +54,17 @@ class HostReport(msgspec.Struct, frozen=True):
 
 
 def create(host: Hypervisor) -> HostReport:
-    """Inspect this machine. Raises GuestFailed if libvirt or Ceph fails."""
+    """Inspect this machine. Raises GuestFailed if libvirt fails."""
     started = clock.utcnow()
     obstacles: Any = inspection.inspect_host(host)[1]
+    guests = []
     with errors.translate(host.name):
-        guests = [guest_facts.read(host, domains.read_xml(domain)) for domain, _ in nova_domains.list_domains(host)]
+        for domain, _ in nova_domains.list_domains(host):
+            subject, failures = inspection.describe(domain), list[tuple[str, str]]()
+            with inspection.reporting_failure(domain.UUIDString(), "read", failures):
+                guests.append(guest_facts.read(host, domains.read_xml(domain)))
+            if failures and all(row.subject != subject for row in obstacles):
+                obstacles += [inspection.HostObstacle(subject, *row) for row in failures]
         cells = resources.get_cells(host)
     return HostReport(
         host.name, started, tuple(obstacles), host.node_uuid, host.settings, host.os_vif, cells, tuple(guests)

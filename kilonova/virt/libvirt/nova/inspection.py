@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -23,20 +24,17 @@ from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.nova import remedies
 from kilonova.virt.libvirt.settings import lookup
 from kilonova.virt.libvirt.storage.ceph import cluster
-from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, NOVAS_FORMATS, QCOW2, RAW
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, QCOW2, RAW
 
 LOG = logging.getLogger(__name__)
 
 CONFIG_DRIVE: Final = "disk.config"
+_RESCUE_DISK: Final = "disk.rescue"
 _BLOCK_DEVICES: Final = Path("/sys/class/block")
 _NAMES: Final = re.compile(r"disk(\.(swap|config|local|eph\d+))?")
 _UNSUPPORTED: Final = {
     "devices/tpm/backend[@type='passthrough']": ("It has the TPM of its host.", remedies.REPLACE),
     "devices/memory[@model='nvdimm']": ("It has persistent memory.", remedies.REPLACE),
-    "devices/disk/mirror": (
-        "One of its disks is being copied.",
-        "Wait until the snapshot or the swap has ended. If it has none, run `virsh blockjob --abort` for the disk.",
-    ),
 }
 
 
@@ -82,8 +80,7 @@ def check_host(host: Hypervisor) -> list[HostObstacle]:
     """Return the obstacles that concern no single guest."""
     if host.node_uuid is not None:
         return []
-    remedy = "Set state_path as for nova-compute."
-    return [HostObstacle(f"host {host.name}", "It has no file compute_id in state_path.", remedy)]
+    return [HostObstacle(f"host {host.name}", "It has no file compute_id in state_path.", remedies.SET_STATE_PATH)]
 
 
 def find_confused_volumes(found: Sequence[Domain]) -> dict[str, list[tuple[str, str]]]:
@@ -118,7 +115,7 @@ def reporting_failure(guest: str, done: str, obstacles: list[tuple[str, str]]) -
         LOG.warning("Guest %s cannot be %s: %r", guest, done, error)
         reason = " ".join(str(getattr(error, "stderr", None) or error).split()).rstrip(".")
         if not obstacles:
-            obstacles.append((f"It cannot be {done}: {reason}.", "Repair or restore what this names."))
+            obstacles.append((f"It cannot be {done}: {reason}.", remedies.REPAIR))
 
 
 def list_obstacles(host: Hypervisor, domain: Domain) -> list[tuple[str, str]]:
@@ -135,50 +132,56 @@ def list_obstacles(host: Hypervisor, domain: Domain) -> list[tuple[str, str]]:
 
 def _check_domain(host: Hypervisor, domain: Domain, xml: ET.Element) -> Iterator[tuple[str, str]]:
     yield from (entry for path, entry in _UNSUPPORTED.items() if xml.find(path) is not None)
+    for target in xml.iterfind("devices/disk[mirror]/target"):
+        yield f"Its disk {target.get('dev')} is being copied.", remedies.END_COPY
     if xml.get("type") != host.settings.virt_type:
-        problem = f"Its type is {xml.get('type')}, but virt_type is {host.settings.virt_type}."
-        yield f"{problem} If nova-compute has the same option, the guest is older than that.", remedies.HARD_REBOOT
+        yield f"Its type is {xml.get('type')}, but virt_type is {host.settings.virt_type}.", remedies.CHANGE_TYPE
     if xml.find(f"os/type[@arch='{ARCHITECTURE}']") is None:
         yield f"It is not an {ARCHITECTURE} guest.", remedies.REPLACE
     if domain.isActive() and domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE:
-        yield "It is being migrated or saved.", "Wait until that has ended."
+        yield "It is being migrated or saved.", remedies.WAIT
     elif not domain.isPersistent():
-        remedy = (
-            "Wait until its snapshot has ended. If it has none, `virsh define` its `virsh dumpxml --security-info`."
-        )
-        yield "It has no persistent definition.", remedy
+        yield "It has no persistent definition.", remedies.DEFINE
 
 
 def _check_encryption(domain: Domain, xml: ET.Element) -> Iterator[tuple[str, str]]:
     if xml.find("devices//encryption") is not None and not keys.is_installed():
-        yield "It has an encrypted volume or TPM.", "Install Kilonova on this host with the extra keys."
+        yield "It has an encrypted volume or TPM.", remedies.INSTALL_KEYS
     for disk in xml.iterfind("devices/disk[source]"):
         source, target = next(disk.iterfind("source")), next(disk.iterfind("target")).attrib["dev"]
-        if domains.get_volume_id(disk) is None and disk.find(".//encryption") is not None:
+        device = _find_dm_crypt(source.attrib["dev"]) if domain.isActive() and "dev" in source.attrib else None
+        if domains.get_volume_id(disk) is None and (device or disk.find(".//encryption") is not None):
             yield f"Its local disk {target} is encrypted.", remedies.REPLACE
-        elif domain.isActive() and "dev" in source.attrib and _is_dm_crypt(source.attrib["dev"]):
-            yield f"The host decrypts its disk {target} with dm-crypt.", remedies.USE_NATIVE_LUKS
+        elif device:
+            yield f"The host decrypts its disk {target} with the dm-crypt device {device}.", remedies.USE_NATIVE_LUKS
 
 
-def _is_dm_crypt(device: str) -> bool:
-    path = _BLOCK_DEVICES / Path(os.path.realpath(device)).name / "dm/uuid"
-    return path.exists() and path.read_text().startswith("CRYPT-")
+def _find_dm_crypt(device: str) -> str | None:
+    """Return the name by which cryptsetup knows a block device, if it is one of dm-crypt."""
+    mapping = _BLOCK_DEVICES / Path(os.path.realpath(device)).name / "dm"
+    is_encrypted = mapping.exists() and (mapping / "uuid").read_text().startswith("CRYPT-")
+    return (mapping / "name").read_text().strip() if is_encrypted else None
 
 
 def _check_directory(host: Hypervisor, domain: Domain, xml: ET.Element) -> Iterator[tuple[str, str]]:
     directory = host.get_directory(domain.UUIDString()).path
-    if not directory.is_dir():
-        yield f"Its directory {directory} is missing.", "Set state_path and instances_path as for nova-compute."
+    if (old := directory.with_name(f"{directory.name}_resize")).exists():
+        if directory.is_dir():
+            yield f"It has the directory of a resize, {old}.", remedies.END_RESIZE
+        else:
+            yield f"A resize has renamed its directory to {old}.", remedies.RENAME_DIRECTORY
+    elif not directory.is_dir():
+        yield f"Its directory {directory} is missing.", remedies.FIND_DIRECTORY
     elif (directory / "unrescue.xml").exists():
         yield "It is in rescue.", remedies.UNRESCUE
-    elif (old := directory.with_name(f"{directory.name}_resize")).exists():
-        remedy = f"Confirm or revert the resize. If none is open, move {old} out of instances_path."
-        yield "It has the directory of a resize.", remedy
     else:
         yield from _check_disks(host, domain, list_local_disks(host, xml))
 
 
 def _check_disks(host: Hypervisor, domain: Domain, disks: list[LocalDisk]) -> Iterator[tuple[str, str]]:
+    if rescue := next((disk for disk in disks if disk.name == _RESCUE_DISK), None):
+        yield f"It has the rescue disk {rescue.name} as {rescue.target}, and its server has not.", remedies.HARD_REBOOT
+        return
     directory = host.get_directory(domain.UUIDString()).path
     for disk in disks:
         if not _NAMES.fullmatch(disk.name):
@@ -188,15 +191,15 @@ def _check_disks(host: Hypervisor, domain: Domain, disks: list[LocalDisk]) -> It
             base = qemu_img.info(path := directory / disk.name, QCOW2)
             is_cached = Path(base.backing_file or "").parent.name == IMAGE_CACHE
             if base.backing_file and not (is_cached and base.backing_format in (None, RAW)):
-                pull = f"virsh blockpull {domain.name()} {disk.target} --wait"
-                remedy = pull if domain.isActive() else f"qemu-img rebase -f qcow2 -b '' {path}"
-                yield f"Its disk {disk.target} is not based on a raw file in {IMAGE_CACHE}.", f"Run `{remedy}`."
+                remedy = (remedies.PULL_BASE if domain.isActive() else remedies.FLATTEN).format(
+                    domain=shlex.quote(domain.name()), target=disk.target, path=shlex.quote(str(path))
+                )
+                yield f"Its disk {disk.target} is not based on a raw file in {IMAGE_CACHE}.", remedy
     pools = {disk.backend for disk in disks} - {QCOW2, RAW, ""}
     if len({disk.backend for disk in disks if disk.name not in ("", CONFIG_DRIVE)} | pools) > 1:
-        remedy = "Shut it down, give them one format with `qemu-img convert`, and name that with `virsh edit`."
-        yield "Its local disks have different formats.", f"{remedy} Delete {NOVAS_FORMATS} in its directory."
+        yield "Its local disks have different formats.", remedies.UNIFY_FORMATS
     elif pools and pools != {f"{host.settings.images_rbd_pool}/" if host.settings.uses_ceph else ""}:
-        yield f"Its disks are in the Ceph pool {pools.pop()[:-1]}.", "Set images_type and images_rbd_pool accordingly."
+        yield f"Its disks are in the Ceph pool {pools.pop()[:-1]}.", remedies.SET_POOL
 
 
 def list_local_disks(host: Hypervisor, xml: ET.Element) -> list[LocalDisk]:

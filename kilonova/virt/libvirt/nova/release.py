@@ -28,12 +28,6 @@ LOG = logging.getLogger(__name__)
 
 _CONVERTED: Final = "converted."
 _TPM_SECRET: Final = "devices/tpm/backend/encryption"
-_STOP: Final = "Stop its server; this command then converts it."
-_STOP_OR_MIGRATE: Final = "Stop its server, or migrate it live to a host that was adopted from Nova."
-_MOVE: Final = (
-    "Give the agent and nova-compute the images_type of its disks, or migrate its server to a host that has it. Or "
-    "shelve and offload the server until Nova runs, which deletes its ephemeral disks."
-)
 
 
 def find_obstacles(host: Hypervisor) -> tuple[int, list[HostObstacle]]:
@@ -45,9 +39,7 @@ def find_obstacles(host: Hypervisor) -> tuple[int, list[HostObstacle]]:
         for row in _check_guest(host, domain, record)
     ]
     for version in host.list_inactive_versions():
-        obstacles.append(
-            HostObstacle(f"guest {version.server}", "It is being resized.", "Confirm or revert the resize.")
-        )
+        obstacles.append(HostObstacle(f"guest {version.server}", "It is being resized.", remedies.CONFIRM_RESIZE))
     return len(guests) + len(host.set_aside), obstacles
 
 
@@ -55,21 +47,22 @@ def _check_guest(host: Hypervisor, domain: Domain, record: Record) -> Iterator[t
     directory, usual = host.get_directory(record.spec.uuid), disk_backends.get_default(host)
     xml = domains.read_xml(domain)
     if record.rescue_image is not None:
-        yield "It is in rescue.", "Unrescue its server."
+        yield "It is in rescue.", remedies.END_RESCUE
     elif live_migration_data.is_in_progress(host, record.spec.uuid):
-        yield "Its live migration has not ended.", "Start Kilonova's services, and wait for it."
+        yield "Its live migration has not ended.", remedies.END_MIGRATION
     elif not _is_being_converted(host, xml, directory):
         yield from inspection.list_obstacles(host, domain)
     if (backend := inspection.find_backend(host, xml)) not in (None, usual):
         problem = f"Its disks are {backend}, and nova-compute would take them for {usual}."
         if {backend, usual} != {QCOW2, RAW}:
-            yield problem, _MOVE
+            yield problem, remedies.CHANGE_BACKEND
         elif domain.isActive() or domain.hasManagedSaveImage():
-            yield problem, _STOP if domain.isActive() else f"Resume its server. {_STOP}"
+            yield problem, remedies.STOP if domain.isActive() else remedies.RESUME_AND_STOP
     elif domain.isActive() and not _is_being_converted(host, xml, directory) and _has_relative_base(directory):
-        yield "Its disk names its image by a relative path, with which Nova cannot take snapshots.", _STOP_OR_MIGRATE
+        problem = "Its disk names its image by a relative path, with which Nova cannot take snapshots."
+        yield problem, remedies.STOP_OR_MIGRATE
     if domain.isActive() and any(_has_lasting_tap(host, xml, vif) for vif in record.spec.vifs):
-        yield "Its tap on a Linux bridge would outlast it, and Nova could not start it again.", _STOP_OR_MIGRATE
+        yield "Its tap on a Linux bridge would outlast it, and Nova could not start it again.", remedies.STOP_OR_MIGRATE
     if xml.find("devices/tpm") is not None:
         yield from _check_tpm(host, domain, xml, record.spec)
     if record.spec.shares and xml.find("memoryBacking/hugepages") is None:  # only nova-compute's file has the option
@@ -78,10 +71,9 @@ def _check_guest(host: Hypervisor, domain: Domain, record: Record) -> Iterator[t
 
 def _check_tpm(host: Hypervisor, domain: Domain, xml: ET.Element, spec: GuestSpec) -> Iterator[tuple[str, str]]:
     if (key := tpm_encryption.get_key_id(host, spec)) is None:
-        remedy = "Save the keys that its TPM protects, and resize its server to a flavor without a TPM."
-        yield "Its TPM has no key in a key manager, which Nova needs.", remedy
+        yield "Its TPM has no key in a key manager, which Nova needs.", remedies.REMOVE_TPM
     elif domain.isActive() and xml.find(f"{_TPM_SECRET}[@secret='{key}']") is None:
-        yield "It names the key of its TPM in a way with which Nova cannot resume or migrate it.", _STOP
+        yield "It names the key of its TPM in a way with which Nova cannot resume or migrate it.", remedies.STOP
 
 
 def _has_lasting_tap(host: Hypervisor, xml: ET.Element, vif: Vif) -> bool:
