@@ -16,6 +16,8 @@ from tests.guests.namespaces import libvirtd, rootless
 
 __all__ = ["libvirtd", "rootless"]
 
+pytest.register_assert_rewrite("tests.guests.remedies", "tests.guests.takeovers")
+
 
 @pytest.fixture(scope="session", autouse=True)
 def machine_can_run_guests() -> None:
