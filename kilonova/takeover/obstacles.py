@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.bus.guest import GuestSpec, Image, Vif
+from kilonova.bus.guest import UNBOUND, GuestSpec, Image, Vif
 from kilonova.compute.servers import flavor_image_validation
 from kilonova.core import image_properties, states
 from kilonova.core.errors import KilonovaError
@@ -15,7 +15,6 @@ from kilonova.core.pci.requests import Alias
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.db.queries.migrations import UNDER_WAY
 from kilonova.takeover import obstacle_kinds as kinds
-from kilonova.takeover.formats.interfaces import UNBOUND
 from kilonova.takeover.importing.server_import import ConvertedServer
 from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import Obstacle

@@ -11,11 +11,13 @@ import pytest
 from kilonova.virt.libvirt.guest import domains, lifecycle, nova_definitions
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.nova import release
-from tests.guests.test_adoption import takeover  # noqa: F401
+from tests.guests.takeovers import takeover
+
+__all__ = ["takeover"]
 
 
 @pytest.fixture
-def guest(hosts, takeover):  # noqa: F811
+def guest(hosts, takeover):
     """A running guest whose tap outlasts it, with its host as if that had a privileged libvirt."""
     (domain,) = takeover.boot(spec := hosts.guest(vifs=(hosts.port(),)))
     return replace(takeover.host, tap_owner=None), domain, spec

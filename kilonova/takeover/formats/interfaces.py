@@ -11,7 +11,6 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.bus.guest import UNBOUND as UNBOUND
 from kilonova.clients.network import Network
 from kilonova.compute.servers.network.port_binding import MIGRATING_TO, Vif
 from kilonova.core.pci.ports import DEVICE_PROFILE_KEY

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from kilonova.bus.guest import UNBOUND
 from kilonova.compute.servers.network import port_binding
 from kilonova.core import json
 from kilonova.takeover.formats import interfaces
-from kilonova.takeover.formats.interfaces import UNBOUND, NeutronCache
+from kilonova.takeover.formats.interfaces import NeutronCache
 from kilonova.takeover.importing import repairs
 from kilonova.takeover.importing.repairs import ServerRepairs
 from kilonova.takeover.importing.server_reading import NovaServer
