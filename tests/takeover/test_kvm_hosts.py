@@ -21,6 +21,10 @@ def project(tmp_path):
         pytest.skip("This needs Nova on the emulated KVM hosts: make takeover-kvm")
     with new_project(tmp_path) as made:
         made.guests = []
+        # For the config drive, Nova's default is a controller that the guest's kernel has no driver for.
+        change = [{"op": "add", "path": "/hw_scsi_model", "value": "virtio-scsi"}]
+        headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
+        assert made.admin.image.send("PATCH", f"/images/{made.tiny}", change, headers=headers).ok
         yield made
 
 
