@@ -124,6 +124,11 @@ class Service:
         headers = {"Content-Type": "application/octet-stream"} | headers
         self._api.put(self._prefix + path, data=data, headers=headers).raise_for_status()
 
+    def set_property(self, image, name, value):
+        headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
+        patch = [{"op": "add", "path": f"/{name}", "value": value}]
+        self._api.patch(f"{self._prefix}/images/{image}", json=patch, headers=headers).raise_for_status()
+
     def call(self, method, path, body=None):
         response = self.send(method, path, body)
         if not response.ok:

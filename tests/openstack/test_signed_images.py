@@ -37,22 +37,16 @@ class Signer:
         return base64.b64encode(self.key.sign(data, scheme, hashes.SHA256())).decode()
 
 
-def change(project, image, name, value):
-    headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
-    patch = [{"op": "add", "path": f"/{name}", "value": value}]
-    assert project.member.image._api.patch(f"/v2/images/{image}", json=patch, headers=headers).ok
-
-
 def upload_signed(project, signer, store="files"):
     """Return a signed image. Its properties are set after the upload, so that Glance does not check them."""
     glance = project.member.image
     image = glance.post("/images", {"name": "signed", "container_format": "bare", "disk_format": "raw"})["id"]
     project.images.add(image)
     glance.upload(f"/images/{image}/file", DATA, **{"X-Image-Meta-Store": store})
-    change(project, image, "img_signature", signer.sign(DATA))
-    change(project, image, "img_signature_certificate_uuid", signer.id)
-    change(project, image, "img_signature_hash_method", "SHA-256")
-    change(project, image, "img_signature_key_type", "RSA-PSS")
+    project.member.image.set_property(image, "img_signature", signer.sign(DATA))
+    project.member.image.set_property(image, "img_signature_certificate_uuid", signer.id)
+    project.member.image.set_property(image, "img_signature_hash_method", "SHA-256")
+    project.member.image.set_property(image, "img_signature_key_type", "RSA-PSS")
     return image
 
 
@@ -78,7 +72,7 @@ def test_a_server_with_trusted_certificates_boots_only_what_they_have_signed(pro
     cycle = [Signer(project, "root", second, root.key).id, second.id]
     assert "Certificate chain building failed" in get_fault(project, image, *cycle)
 
-    change(project, image, "img_signature", signer.sign(b"other data"))
+    project.member.image.set_property(image, "img_signature", signer.sign(b"other data"))
     for _ in range(2):  # the first host has the image in its cache
         assert "the signature does not match the image's data" in get_fault(project, image, root.id)
     Barbican.of_member(project).delete(signer.id)
@@ -113,7 +107,7 @@ def test_an_image_that_is_cloned_in_ceph_is_verified_too(project):
     root = Signer(project, "root")
     signer = Signer(project, "signer", root)
     image, altered = (upload_signed(project, signer, store="ceph") for _ in range(2))
-    change(project, altered, "img_signature", signer.sign(b"other data"))
+    project.member.image.set_property(altered, "img_signature", signer.sign(b"other data"))
     with agents_with(ceph.OPTIONS):
         server = project.create(imageRef=image, trusted_image_certificates=[root.id]).becomes("ACTIVE")
         assert ceph.describe(f"vms/{server.id}_disk")["parent"]["image"] == image

@@ -22,9 +22,7 @@ def project(tmp_path):
     with new_project(tmp_path) as made:
         made.guests = []
         # For the config drive, Nova's default is a controller that the guest's kernel has no driver for.
-        change = [{"op": "add", "path": "/hw_scsi_model", "value": "virtio-scsi"}]
-        headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
-        assert made.admin.image.send("PATCH", f"/images/{made.tiny}", change, headers=headers).ok
+        made.admin.image.set_property(made.tiny, "hw_scsi_model", "virtio-scsi")
         yield made
 
 
