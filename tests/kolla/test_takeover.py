@@ -46,6 +46,12 @@ def list_products():
     return {row["ImageName"].split("/")[1] for row in rows if row["State"]["Running"]}
 
 
+def expect_nova():
+    """The scheduler of Nova 34 fails all requests after the SIGHUP that ends a deployment."""
+    assert list_products() == {"openstack.kolla"}
+    control("on", CONTROLLER, "systemctl", "restart", "kolla-nova_scheduler-container")
+
+
 @pytest.fixture(scope="module")
 def project(tmp_path_factory):
     """Deploy Nova. The lines for Kilonova's images move to the file that the manual names."""
@@ -55,6 +61,7 @@ def project(tmp_path_factory):
         (KOLLA / "kilonova.yml").write_text("\n".join([*lines, read("Prepare"), ""]))
         (KOLLA / "globals.yml").write_text(mark + rest)
         kolla("deploy")
+    expect_nova()
     with new_project(tmp_path_factory.mktemp("project")) as made:
         yield made
 
@@ -83,7 +90,6 @@ def outage(project, direction):
     assert list_products() == set()
     yield
     print(f"{direction}: {time.monotonic() - started:.0f} s")
-    await_health()
     await_heartbeats(project.admin)
 
 
@@ -99,6 +105,7 @@ def take_over(project):
         on_host(CONTROLLER, read("Switch", 2))
         on_deployment_host(read("Switch", 3))
     assert list_products() == {"kilonova"}
+    await_health()
     status = on_host(CONTROLLER, read("Switch", 4).splitlines()[0])
     assert "host1: adopted\nhost2: adopted\nNo request has changed anything" in status
 
@@ -116,7 +123,7 @@ def test_nova_runs_again_before_the_first_change(project, running):
         take_over(project)
         with outage(project, "Kilonova to Nova, before a change"):
             on_deployment_host(read("Before the first change"))
-    assert list_products() == {"openstack.kolla"}
+    expect_nova()
     running[0].operate("hard_reboot")
     control("sql", "-e", "DROP DATABASE kilonova_api; DROP DATABASE kilonova_cell0; DROP DATABASE kilonova")
 
@@ -146,6 +153,6 @@ def test_guests_go_back_with_an_export(project, running):
             for host in HOSTS:
                 on_host(host, release.removesuffix("--dry-run"))
             on_deployment_host(read("After a change", 5))
-    assert list_products() == {"openstack.kolla"}
+    expect_nova()
     for guest in running:
         guest.operate(*OPERATIONS)
