@@ -5,12 +5,13 @@ import shlex
 import subprocess
 import time
 from contextlib import ExitStack, contextmanager
+from unittest import mock
 
 import pytest
 
 from tests.kolla.installer import GLOBALS, await_health, inspect_containers, kolla, podman, read_start_times
 from tests.openstack.access import ADDRESSES, CLOUD, ETC, HOSTS, await_heartbeats, control, read_manual
-from tests.openstack.project import new_project
+from tests.openstack.project import Server, new_project
 from tests.takeover import guests
 
 pytestmark = pytest.mark.skipif(
@@ -19,6 +20,7 @@ pytestmark = pytest.mark.skipif(
 
 KOLLA, CONTROLLER = ETC / "kolla", "host1"
 OTHER_CONTAINERS = ("kolla_toolbox", "nova_libvirt", "nova_ssh", "placement_api")
+CONSOLE_OF_API = Server.console
 OPERATIONS = ("migrate_live", "resize")
 
 
@@ -46,6 +48,11 @@ def list_products():
     return {row["ImageName"].split("/")[1] for row in rows if row["State"]["Running"]}
 
 
+def read_console(server):
+    """Nova returns no log, because Podman gives libvirt's container pseudo-terminals of its own."""
+    return control("on", server.host, "cat", f"/var/lib/kilonova-compute/instances/{server.id}/console.log")
+
+
 def expect_nova():
     """The scheduler of Nova 34 fails all requests after the SIGHUP that ends a deployment."""
     assert list_products() == {"openstack.kolla"}
@@ -62,7 +69,7 @@ def project(tmp_path_factory):
         (KOLLA / "globals.yml").write_text(mark + rest)
         kolla("deploy")
     expect_nova()
-    with new_project(tmp_path_factory.mktemp("project")) as made:
+    with new_project(tmp_path_factory.mktemp("project")) as made, mock.patch.object(Server, "console", read_console):
         yield made
 
 
@@ -132,6 +139,7 @@ def test_guests_go_to_kilonova(project, running):
     with undisturbed(running):
         take_over(project)
     for guest in running:
+        assert "GUEST: ready" in CONSOLE_OF_API(guest.server)
         guest.operate(*OPERATIONS)
     running += guests.boot(project, ["plain"])
     on_host(CONTROLLER, read("Switch", 4))
