@@ -199,6 +199,7 @@ class SocketTransport:
     timeout: seconds for each read.
     connect_timeout: seconds for connecting; by default `timeout`, but at most 10.
     cafile, certfile, keyfile, insecure: like the options of the same name in every client's configuration group.
+    also_system: trust the system's CAs as well as those of `cafile`.
     """
 
     def __init__(
@@ -212,6 +213,7 @@ class SocketTransport:
         certfile: str | None = None,
         keyfile: str | None = None,
         insecure: bool = False,
+        also_system: bool = False,
     ) -> None:
         self._timeout, self._connect_timeout = timeout, connect_timeout or min(timeout, 10.0)
         self._connect_retries, self._pool_size = connect_retries, pool_size
@@ -221,6 +223,9 @@ class SocketTransport:
             "cert_file": certfile,
             "key_file": keyfile,
         }
+        if also_system and not insecure:
+            self._tls["ssl_context"] = context = urllib3.util.create_urllib3_context()
+            context.load_default_certs()
 
     @property
     def _failures(self) -> tuple[type[Exception], ...]:
@@ -294,11 +299,16 @@ class SocketTransport:
             response.release_conn()
 
 
-def create_socket_transport(options: Any) -> SocketTransport:
-    """Create a socket transport from the timeout and TLS options of a client group, such as `conf.neutron`."""
+def create_socket_transport(options: Any, other_cafile: str | None = None) -> SocketTransport:
+    """Create a socket transport from the timeout and TLS options of a client group, such as `conf.neutron`.
+
+    other_cafile: CAs to trust beside the system's, unless the group sets `cafile`.
+    """
+    falls_back = options.cafile is None and bool(other_cafile)
     return SocketTransport(
         timeout=options.timeout or 60.0,
-        cafile=options.cafile,
+        cafile=other_cafile if falls_back else options.cafile,
+        also_system=falls_back,
         certfile=options.certfile,
         keyfile=options.keyfile,
         insecure=options.insecure,

@@ -23,6 +23,18 @@ CREDENTIALS: Final = ("service_user", "keystone_authtoken")
 """The first of these groups with credentials provides the service token, and is the fallback for other groups."""
 
 
+def create_transport(conf: Any, group: str) -> Transport:
+    """Create an HTTP transport with the TLS options and the timeout of an option group.
+
+    Installers set no `[keystone] cafile`, since Nova ignores a failure there. So that group also trusts the CAs with
+    which the service user logs in.
+    """
+    options, other = get_connection_options(conf, group), None
+    if group == "keystone" and options.cafile is None and conf.config_file:
+        other = next(filter(None, (get_connection_options(conf, name).cafile for name in CREDENTIALS)), None)
+    return create_socket_transport(options, other)
+
+
 class ServiceUsers:
     """A factory of token sources and REST clients, by option group such as `glance` or `neutron`.
 
@@ -52,7 +64,7 @@ class ServiceUsers:
 
     def create_transport(self, group: str) -> Transport:
         """Create an HTTP transport with the TLS options and the timeout of an option group."""
-        return self._route(create_socket_transport(get_connection_options(self._conf, group)))
+        return self._route(create_transport(self._conf, group))
 
     def get_tokens(self, group: str = CREDENTIALS[0]) -> ServiceTokens:
         """Return the cached token source for an option group's credentials. Raises CredentialsUnusable."""

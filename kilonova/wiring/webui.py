@@ -10,12 +10,12 @@ from urllib.parse import urljoin
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.http import middleware
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.transport import WsgiTransport, create_socket_transport
+from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys
 from kilonova.webui.app import make_app
 from kilonova.webui.sign_in import KeySignInSettings, WebUiContext
 from kilonova.wiring.process_components import Clients, WsgiApp
-from kilonova.wiring.service_users import CREDENTIALS
+from kilonova.wiring.service_users import CREDENTIALS, create_transport
 
 
 def add_web_ui(
@@ -42,7 +42,7 @@ def add_web_ui_with_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, 
     """Wrap the APIs with a web UI that signs in at an external Keystone, unless `[api] page` is off."""
     if not conf.api.page:
         return apis
-    transport = create_socket_transport(conf.keystone)
+    transport = create_transport(conf, "keystone")
     page = WebUiContext(
         services=tuple(sorted(services)),
         consoles=_list_console_urls(conf),

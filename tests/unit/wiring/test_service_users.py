@@ -100,6 +100,23 @@ def test_the_login_checks_the_certificate_unless_its_group_is_insecure(configure
     assert configured(group, tls="insecure = true").create_client("neutron").get("/") == [group, group]
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize("group", ["service_user", "keystone_authtoken"])
+def test_calls_to_keystone_trust_the_ca_of_the_login_unless_they_have_their_own(configured, server, group):
+    more = f"[keystone]\nendpoint_override = {server[0]}\n"
+    assert configured(group, more=more).create_client("keystone").get("/") == [group, group]
+    with pytest.raises(RemoteUnavailable, match="CERTIFICATE_VERIFY_FAILED"):
+        configured(group, more=f"{more}cafile =\n").create_client("keystone").get("/")
+
+
+@pytest.mark.integration
+def test_calls_to_keystone_trust_the_systems_cas_beside_that_of_the_login(configured, server, tmp_path, monkeypatch):
+    (other := tmp_path / "other.pem").write_text(certificate_generation.generate(["127.0.0.1"])[0])
+    monkeypatch.setenv("SSL_CERT_FILE", str(server[1]))
+    transport = configured("service_user", tls=f"cafile = {other}").create_transport("keystone")
+    assert transport.send("GET", server[0], {}, None)[0] == 200
+
+
 def test_keystone_authtoken_has_the_timeout_of_keystonemiddleware(tmp_path):
     (tmp_path / "a.conf").write_text("[keystone_authtoken]\nhttp_connect_timeout = 7\n")
     assert get_connection_options(load([tmp_path / "a.conf"]), "keystone_authtoken").timeout == 7
