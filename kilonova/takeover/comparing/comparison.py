@@ -27,6 +27,7 @@ from kilonova.takeover.importing.importer import Progress
 from kilonova.takeover.problems import Report, TakeoverRefused
 
 _ROUNDS: Final = 3
+_MAX_CACHE_SECONDS: Final = 60
 _Read = Callable[[ApiReader], Responses]
 
 
@@ -98,8 +99,9 @@ class Comparison:
         for _ in range(_ROUNDS - 1):
             if _list_fields(found) <= _list_fields(previous):
                 break
-            if any(is_metadata(row.field) for row in found):
-                clock.sleep(max(reader.cache_seconds for reader in self._readers))
+            seconds = max(reader.cache_seconds for reader in self._readers)
+            if seconds <= _MAX_CACHE_SECONDS and any(is_metadata(row.field) for row in found):
+                clock.sleep(seconds)
             self._note_repairs(catch_up())
             previous = found
             differing = {difference.subject for difference in found}

@@ -93,12 +93,14 @@ def test_a_repair_explains_only_its_own_fields_of_its_own_server(run_compare):
 
 
 @pytest.mark.integration
-def test_metadata_that_differs_is_read_again_after_novas_cache_has_expired(monkeypatch):
-    nova, copy = Reader(False, {"s": "cached"}, cache_seconds=15), Reader(True, {"s": "new"})
+@pytest.mark.parametrize(("expiration", "differences"), [(15, 0), (600, 1)])
+def test_metadata_that_differs_is_read_again_after_a_short_cache_has_expired(monkeypatch, expiration, differences):
+    nova, copy = Reader(False, {"s": "cached"}, cache_seconds=expiration), Reader(True, {"s": "new"})
     monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
     monkeypatch.setattr(records, "write_fact", mock.MagicMock())
     monkeypatch.setattr(clock, "sleep", lambda seconds: seconds >= 15 and nova.servers.update(s="new"))
-    assert Comparison(nova, copy, [], 1, lambda *_: None).run(mock.MagicMock(), Report, "").unexplained == []
+    result = Comparison(nova, copy, [], 1, lambda *_: None).run(mock.MagicMock(), Report, "")
+    assert len(result.unexplained) == differences
 
 
 def test_a_list_goes_on_after_a_server_that_nova_refuses_as_a_marker():
