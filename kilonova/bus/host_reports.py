@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 import kombu
@@ -20,6 +20,7 @@ from kilonova.bus.interface import BrokerUnreachable
 from kilonova.core.url_masking import mask_transport_url
 
 _QUEUE: Final = "kilonova.host_check.{}"
+_NOVAS_QUEUE: Final = "compute.{}"
 _ARGUMENTS: Final = {"x-queue-type": "classic", "x-max-length": 1, "x-expires": 90 * 24 * 3600 * 1000}
 _TIMEOUT: Final = 10
 
@@ -47,6 +48,17 @@ def read(conf: Any, url: str, hosts: Iterable[str]) -> dict[str, bytes]:
                         channel.basic_reject(message.delivery_tag, requeue=True)
             except NotFound:
                 continue
+    return found
+
+
+def list_with_nova_compute(conf: Any, url: str, hosts: Iterable[str]) -> list[str]:
+    """Return those hosts whose nova-compute listens at a broker. Raises BrokerUnreachable and ConfigError."""
+    found = []
+    with _connect(conf, url) as connection:
+        for host in hosts:
+            with suppress(NotFound), connection.channel() as channel:
+                if channel.queue_declare(_NOVAS_QUEUE.format(host), passive=True).consumer_count:
+                    found.append(host)
     return found
 
 

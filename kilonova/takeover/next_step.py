@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from kilonova.cells.cell_databases import Cells
-from kilonova.db.queries import takeover
+from kilonova.db.queries import takeover, way_back
 from kilonova.sql.engine import Database
 from kilonova.takeover import records
 from kilonova.takeover.importing import last_pass
@@ -16,6 +16,17 @@ from kilonova.takeover.problems import Report
 _NOVA_FILE: Final = ("--config-file", "/etc/nova/nova.conf")
 _CHECK_HOST: Final = shlex.join(("kilonova", "import", "host", *_NOVA_FILE, "--dry-run"))
 _NOVA_URLS: Final = ("--nova", "http://CONTROLLER:8774/v2.1", "http://CONTROLLER:8775")
+_SWITCH: Final = (
+    "Check the hosts again. Replace Nova's API and metadata services with Kilonova's, stop Nova's other services on all"
+    " machines, and make the last pass:"
+)
+_START: Final = "Start the API, the metadata service, the conductors, schedulers and console proxies unless they run."
+_AGENT: Final = "Its file is that of nova-compute with Kilonova's transport_url, and its log explains a refusal."
+_GO_BACK: Final = (
+    "Run `kilonova export host --dry-run` on each host, and this command. When they list no obstacle, stop Kilonova and"
+    " repeat them without --dry-run:"
+)
+_GIVE_UP: Final = "The API refuses what Nova cannot store, until `kilonova export give-up`."
 _MAX_NAMES: Final = 10
 
 
@@ -53,12 +64,17 @@ def describe(cells: Cells | None, files: Sequence[str]) -> tuple[str, str]:
         return _before_switch(last, comparison, last.get("files") or [*_NOVA_FILE, *_repeat("--into", files)])
     if phase == takeover.EXPORTED:
         return "Run `kilonova export host` on each host, and start Nova on the new databases.", ""
+    if way_back.get(cells.api).frozen:
+        export = ("kilonova", "export", "nova", *_repeat("--config-file", files), "--into", "NOVAS_NEW_FILE")
+        return _GO_BACK, shlex.join((*export, "--dry-run"))
     if awaited := last_pass.list_awaited_hosts(cells):
-        return f"Start the conductors and schedulers unless they run, and the agent on {list_names(awaited)}.", ""
+        return f"{_START} Then start the agent on {list_names(awaited)}, on one host first. {_AGENT}", ""
     if phase == takeover.SWITCHED:
         finish = shlex.join(("kilonova", "import", "finish", *_repeat("--config-file", files)))
-        return "Read what `kilonova doctor` and `kilonova reconcile --pending` report, and end the takeover:", finish
-    return "Nothing remains to be done. Keep Nova's databases as a backup.", ""
+        doctor = shlex.join(("kilonova", "doctor", *_repeat("--config-file", files)))
+        return f"Read the conductors' warnings and what `{doctor}` reports, and end the takeover:", finish
+    text = "Nothing remains to be done. Keep Nova's databases as a backup."
+    return f"{text} {_GIVE_UP}" if way_back.get(cells.api).state == way_back.KEPT else text, ""
 
 
 def _before_switch(last: dict[str, Any], comparison: dict[str, Any] | None, files: list[str]) -> tuple[str, str]:
@@ -74,7 +90,7 @@ def _before_switch(last: dict[str, Any], comparison: dict[str, Any] | None, file
         urls = ("--nova", *comparison["nova_urls"]) if comparison and comparison["nova_urls"] else _NOVA_URLS
         return text, shlex.join(("kilonova", "import", "compare", *files, *(url.rstrip("/") for url in urls)))
     leave_out = " --leave-out-damaged" if last["leftovers"] else ""
-    return "Stop Nova's API, then its other services, and make the last pass:", f"{copy} --final{leave_out}"
+    return _SWITCH, f"{copy} --final{leave_out}"
 
 
 def _repeat(option: str, values: Sequence[str]) -> list[str]:

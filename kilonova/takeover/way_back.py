@@ -66,7 +66,7 @@ def _choose(cells: Cells, phase: str, state: stored.WayBack) -> str:
         return f"{_EXPORT}, because these have changed since the switch: {', '.join(changed)}."
     return (
         "No request has changed anything since the switch. The way back is to start Nova on its own databases, if this"
-        " still holds after Kilonova's services have stopped."
+        " still holds after Kilonova's services have stopped. Then drop Kilonova's databases, which become outdated."
     )
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from kilonova.agent.persistent_state import AgentState
 from kilonova.bus.adoption import AdoptHost, adopt_host
-from kilonova.bus.interface import Bus
+from kilonova.bus.interface import Bus, NoConsumer
 from kilonova.conf.load import ConfigError
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.errors import Conflict, KilonovaError
@@ -38,6 +38,7 @@ from kilonova.wiring.process_components import Part
 LOG = logging.getLogger(__name__)
 
 _STATE_FILE: Final = "agent.db"
+_OWN_BROKER: Final = "the virtual host of transport_url, which must be Kilonova's and not Nova's"
 _POLL_SECONDS: Final = 10.0
 
 
@@ -101,7 +102,10 @@ def adopt_if_due(conf: Any, directory: Path) -> None:
             with closing(open_bus(conf)) as bus:
                 bus.connect()
                 ask, address = partial(bus.call, adopt_host), conf.my_shared_fs_storage_ip or conf.my_block_storage_ip
-                adoption.adopt(host, directory, ask, share_address=address, is_first_start=is_first)
+                try:
+                    adoption.adopt(host, directory, ask, share_address=address, is_first_start=is_first)
+                except NoConsumer:
+                    raise NoConsumer(topic="conductor", address=_OWN_BROKER) from None
             if AdoptedHost.find(directory):  # nova-compute may have changed the host's provider in Placement
                 with closing(AgentState(directory)) as state:
                     state.delete_fingerprints("provider", [host.name])

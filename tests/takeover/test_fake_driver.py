@@ -42,5 +42,6 @@ def test_only_planted_differences_are_found_and_they_block_the_switch(fake_cloud
     problems = "\n".join(
         "{subject}: {problem}".format_map(row) for row in kilonova.copy("--final", code=1)["obstacles"]
     )
+    assert "host sim-0101: Its nova-compute still listens" in problems
     for expected in ("4 unexplained differences", "Nova: Its API", "Placement: Its API", "It still writes: nova-"):
         assert expected in problems

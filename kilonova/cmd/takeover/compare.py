@@ -55,8 +55,7 @@ def run(arguments: argparse.Namespace) -> int:
     """Compare, and print the differences. Returns 1 if one is unexplained."""
     from kilonova.cmd.takeover import copy_apis
     from kilonova.cmd.takeover.copier import Copier
-    from kilonova.db.queries import takeover
-    from kilonova.takeover import records
+    from kilonova.takeover import records, target
     from kilonova.takeover.comparing.comparison import Comparison
     from kilonova.takeover.comparing.differences import Acceptance
     from kilonova.wiring.service_users import ServiceUsers
@@ -64,7 +63,7 @@ def run(arguments: argparse.Namespace) -> int:
     accepted = [Acceptance(field, subject) for field, *subjects in arguments.accept for subject in subjects or [None]]
     nova, ours = deployments.load(arguments.config_file), deployments.load(arguments.into)
     with deployments.open_kilonova(ours) as cells, ExitStack() as stack:
-        if takeover.get_phase(cells.api) is None:
+        if target.check_api(cells.api):
             raise BadConfiguration("There is no copy to compare. Run `kilonova import nova` first.")
         if arguments.kilonova:
             copy = _create_reader(arguments.kilonova, ours, ours)

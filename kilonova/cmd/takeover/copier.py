@@ -37,6 +37,7 @@ from kilonova.takeover.source import NovaSource, NovaUrls
 from kilonova.wiring.service_users import ServiceUsers
 
 _CONTROL_PLANE: Final = ("api", "conductor", "scheduler", "metadata", "consoleproxy")
+_STOP: Final = "Stop and disable it."
 _MUST_AGREE: Final = ("DEFAULT.instance_name_template", "api.dhcp_domain", "neutron.metadata_proxy_shared_secret")
 
 
@@ -121,7 +122,7 @@ class Copier:
                 opened, copy, replace(options, is_last=is_last, leave_out_damaged=leave_out_damaged)
             )
         report.warnings += warnings
-        self._complete(report, dry_run=False)
+        self._complete(report, dry_run=False, is_last=is_last)
         next_step.record(cells.api, report, self.set_aside, **self.words or {})
         return report
 
@@ -129,13 +130,17 @@ class Copier:
         """Run the last pass, and switch unless something stands in the way."""
         with source.open_source(urls := self.urls) as opened:
             watched = [urls.api, *(cell.url for cell in opened.cells)]
+            brokers, warnings = host_brokers.Brokers(self.nova, self.ours, None, use_mappings=True), list[str]()
+            running = sorted({host for cell in opened.cells for host in brokers.list_running(warnings, cell)})
         watch = ActivityWatch("Nova", watched, self.nova.report_interval)
 
         def copy() -> Report:
             transport = ServiceUsers(self.ours).create_transport("keystone")
             unmet = list(last_pass.find_unmet_conditions(cells.api, transport, replaces_placement=bool(self.placement)))
             report = self.copy(cells, is_last=True, leave_out_damaged=leave_out_damaged)
-            report.obstacles += unmet
+            problem = "Its nova-compute still listens at the broker."
+            report.obstacles += [*unmet, *(obstacle_kinds.RUNNING.of(f"host {h}", problem, _STOP) for h in running)]
+            report.warnings += warnings
             return report.without_leftovers() if leave_out_damaged else report
 
         return last_pass.switch(cells, watch, copy)
@@ -155,15 +160,16 @@ class Copier:
             progress=ProgressPrinter(),
         )
 
-    def _complete(self, report: Report, *, dry_run: bool) -> Report:
+    def _complete(self, report: Report, *, dry_run: bool, is_last: bool = False) -> Report:
         review = review_files(self.arguments.into or self.arguments.config_file, _CONTROL_PLANE)
         report.warnings += review.warnings
         report.obstacles += [*(obstacle_kinds.OPTION.of("option", text) for text in review.errors)]
         report.obstacles += self._compare_options()
         if report.outdated_hosts:
+            advice = "" if is_last else " Check these hosts again before the switch."
             report.warnings.append(
-                f"Servers have changed since the checks of {next_step.list_names(report.outdated_hosts)}. Check these"
-                " hosts again before the switch, or else their agents may set guests aside."
+                f"Servers have changed since the checks of {next_step.list_names(report.outdated_hosts)}, whose agents"
+                f" may set them aside.{advice}"
             )
         if self.placement:
             _copy_placement(self.placement, report, dry_run=dry_run)

@@ -41,7 +41,7 @@ def load(files: Sequence[Path], application: str = "compute") -> Any:
 def get_api_url(conf: Any) -> str:
     """Return the URL of Kilonova's API database. Raises BadConfiguration."""
     if not conf.api_database.connection:
-        raise BadConfiguration("Kilonova's file has no [api_database] connection: use the file of a controller.")
+        raise BadConfiguration(f"{conf.config_file[-1]} names no API database: use the file of Kilonova's controller.")
     return str(conf.api_database.connection)
 
 
@@ -62,7 +62,8 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
                 yield cells
     except DatabaseOfOpenStack as error:
         raise BadConfiguration(
-            f"{conf.config_file[-1]} names a database of Nova, where Kilonova's is expected."
+            f"{conf.config_file[-1]} names a database of Nova, where Kilonova's is expected. Give Kilonova's file to"
+            " --into for `import nova` and `import compare`, and to --config-file for the other commands."
         ) from error
     finally:
         api.dispose()

@@ -1,8 +1,9 @@
-"""Reads the reports of `kilonova import host` from each broker that a host's configuration file may name."""
+"""Reads what the brokers that a host's file may name know of it: its report, and whether its nova-compute runs."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
 
 from kilonova.bus.transport_url import parse_location
@@ -10,6 +11,7 @@ from kilonova.cells.cell_urls import ConfiguredUrls
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import cell_mappings
+from kilonova.db.queries.hosts import COMPUTE
 from kilonova.takeover.importing.importer import Target
 from kilonova.takeover.source import NovaCell
 
@@ -29,16 +31,23 @@ class Brokers:
 
     def fetch(self, warnings: list[str], cell: NovaCell, hosts: Sequence[str]) -> Iterator[bytes]:
         """Yield the reports of a cell's hosts, and add a warning for each broker that cannot be read."""
-        for conf, url in {parse_location(url): (conf, url) for conf, url in self._list(cell) if url}.values():
-            try:
+        for conf, url in self._list_distinct(cell):
+            with _warning(warnings, "The checks of hosts cannot be read"):
                 from kilonova.bus import host_reports
 
                 yield from host_reports.read(conf, url, hosts).values()
-            except ImportError:
-                warnings.append("The checks of hosts cannot be read without the extra rabbitmq.")
-                return
-            except KilonovaError as error:
-                warnings.append(f"The checks of hosts cannot be read. {error.text}")
+
+    def list_running(self, warnings: list[str], cell: NovaCell) -> Iterator[str]:
+        """Yield the hosts of a cell whose nova-compute runs. Without a conductor, it writes no heartbeat."""
+        hosts = sorted({row["host"] for row in cell.database.read("services", "binary", [COMPUTE])} - {None})
+        for conf, url in self._list_distinct(cell) if hosts else ():
+            with _warning(warnings, "It cannot be checked whether a nova-compute runs"):
+                from kilonova.bus import host_reports
+
+                yield from host_reports.list_with_nova_compute(conf, url, hosts)
+
+    def _list_distinct(self, cell: NovaCell) -> Iterable[tuple[Any, str]]:
+        return {parse_location(url): (conf, url) for conf, url in self._list(cell) if url}.values()
 
     def _list(self, cell: NovaCell) -> Iterator[tuple[Any, str | None]]:
         yield self.nova, self.nova.transport_url
@@ -48,3 +57,13 @@ class Brokers:
         for row in cell_mappings.list_all(self.copy.cells.api) if self.copy else ():
             if self.copy and row.uuid == self.copy.cell_uuids[cell.uuid]:
                 yield self.ours, ConfiguredUrls(transport=self.ours.transport_url).show_transport_url(row.transport_url)
+
+
+@contextmanager
+def _warning(warnings: list[str], text: str) -> Iterator[None]:
+    try:
+        yield
+    except (ImportError, KilonovaError) as error:
+        warning = f"{text}. {error.text}" if isinstance(error, KilonovaError) else f"{text} without the extra rabbitmq."
+        if warning not in warnings:
+            warnings.append(warning)

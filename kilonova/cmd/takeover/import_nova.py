@@ -78,6 +78,8 @@ def _conclude(arguments: argparse.Namespace, report: Report) -> str:
         done += f" Kilonova now runs the cloud: start {placement}the conductors and schedulers, and then one agent."
     else:
         done += " Nothing in the databases stands in the way."
+    if arguments.set_aside:
+        done += f" Hosts that are set aside: {list_names(arguments.set_aside)}."
     if report.unchecked_hosts and not arguments.final:
         done += f" The last pass also needs `kilonova import host` on {list_names(report.unchecked_hosts)}."
     return done

@@ -19,7 +19,7 @@ from kilonova.takeover.importing.server_reading import NovaServer
 from kilonova.takeover.problems import Obstacle, Report
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.nova import guest_facts
+from kilonova.virt.libvirt.nova import guest_facts, remedies
 from kilonova.virt.libvirt.nova.guest_facts import GuestFacts
 from kilonova.virt.libvirt.nova.host_report import HostReport
 from kilonova.virt.libvirt.validation import HardwareChecker
@@ -38,7 +38,9 @@ class HostChecks:
     def __init__(self, hosts: CellHosts, reports: Mapping[str, HostReport], name_template: str) -> None:
         self._hosts, self._name_template = hosts, name_template
         self._libvirt = {host for host, node in hosts.nodes.items() if node["hypervisor_type"] == LIBVIRT}
-        self._reports = {host: reports[host] for host in self._libvirt & reports.keys()}
+        sent = {host: reports[host] for host in self._libvirt & reports.keys()}
+        self._reports = {host: row for host, row in sent.items() if row.node_uuid in (None, hosts.nodes[host]["uuid"])}
+        self._of_other_machines = {host: row.node_uuid for host, row in sent.items() if host not in self._reports}
         self._guests = {(host, row.uuid): row for host, report in self._reports.items() for row in report.guests}
         self._unclaimed = set(self._guests)
         self._any_host = HardwareChecker()
@@ -119,20 +121,31 @@ class HostChecks:
 
     def finish(self, servers: Mapping[str, NovaServer], report: Report) -> Iterator[tuple[str, Obstacle]]:
         """Yield the other obstacles with their hosts. servers: those of `list_unclaimed` that the cell has."""
-        report.unchecked_hosts += sorted(self._libvirt - self._reports.keys())
+        report.unchecked_hosts += sorted(self._libvirt - self._reports.keys() - self._of_other_machines.keys())
+        owners = {node["uuid"]: f"that of {host}" for host, node in self._hosts.nodes.items()}
+        for host, found in sorted(self._of_other_machines.items()):
+            uuid, remedy = self._hosts.nodes[host]["uuid"], "Set [DEFAULT] host and state_path as for nova-compute."
+            problem = f"Its check comes from a machine whose compute_id is {owners.get(found, found)}, and not {uuid}."
+            yield host, obstacle_kinds.GUEST.of(f"host {host}", problem, f"{remedy} {_AGAIN}")
         for host, checked in sorted(self._reports.items()):
             for subject, problem, remedy in checked.obstacles:
                 yield host, obstacle_kinds.GUEST.of(f"{subject} on {host}", problem, f"{remedy} {_AGAIN}".strip())
-            if checked.node_uuid not in (None, (uuid := self._hosts.nodes[host]["uuid"])):
-                problem = f"Its file compute_id has {checked.node_uuid}, and its compute node is {uuid}."
-                remedy = f"Set [DEFAULT] host and state_path as for nova-compute. {_AGAIN}"
-                yield host, obstacle_kinds.GUEST.of(f"host {host}", problem, remedy)
         for host, uuid in sorted(self._unclaimed):
             if uuid not in servers or not has_changed_since(servers[uuid], self._reports[host]):
-                problem, remedy = guest_facts.UNKNOWN_SERVER
                 subject = f"guest {uuid} ({self._guests[host, uuid].name}) on {host}"
-                yield host, obstacle_kinds.GUEST.of(subject, problem, f"{remedy} {_AGAIN}")
+                problem = self._describe_unclaimed(servers.get(uuid))
+                yield host, obstacle_kinds.GUEST.of(subject, problem, f"{remedies.UNDEFINE} {_AGAIN}")
         report.outdated_hosts += sorted(self._outdated)
+
+    def _describe_unclaimed(self, server: NovaServer | None) -> str:
+        if server is None:
+            return "Its cell has no such server."
+        if server.is_deleted or not server.instance["host"]:
+            return "Its server is deleted." if server.is_deleted else "Its server has no host."
+        problem = f"Its server is on {server.instance['host']}."
+        if (host := self._get_host(server)) in self._reports and (host, server.uuid) not in self._guests:
+            return f"{problem} That has no domain for it, so first make sure that it has the latest disks."
+        return problem
 
 
 def has_changed_since(server: NovaServer, report: HostReport) -> bool:

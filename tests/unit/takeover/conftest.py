@@ -53,3 +53,9 @@ def kilonova(directory):
 def short_watch(monkeypatch):
     """Shorten the wait for heartbeats to the interval of the tests' files."""
     monkeypatch.setattr("kilonova.takeover.activity._MARGIN", -0.8)
+
+
+@pytest.fixture(autouse=True)
+def _nova_without_a_broker(request, monkeypatch):
+    if not request.node.get_closest_marker("rabbitmq"):
+        monkeypatch.setattr("kilonova.cmd.takeover.host_brokers.Brokers.list_running", lambda *_: ())

@@ -11,7 +11,7 @@ import pytest
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.takeover import compare, copier, deployments
 from kilonova.core import clock
-from kilonova.takeover import records
+from kilonova.takeover import records, target
 from kilonova.takeover.comparing import differences
 from kilonova.takeover.comparing.api_reader import ApiReader
 from kilonova.takeover.comparing.comparison import Comparison
@@ -57,6 +57,7 @@ def run_compare(tmp_path, monkeypatch):
     file = Nova(tmp_path / "a.conf", lambda name: f"sqlite:///{tmp_path}/{name}").file
     monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
     monkeypatch.setattr(deployments, "open_kilonova", lambda _: nullcontext(mock.MagicMock()))
+    monkeypatch.setattr(target, "check_api", lambda _: False)
     for owner, name in ((copier, "Copier"), (records, "write_fact"), (records, "read_fact")):
         monkeypatch.setattr(owner, name, mock.MagicMock())
     monkeypatch.setattr("kilonova.wiring.service_users.ServiceUsers", mock.MagicMock())

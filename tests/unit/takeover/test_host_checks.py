@@ -75,8 +75,11 @@ def test_a_dry_run_finds_what_an_agent_would_refuse_and_the_host_can_be_set_asid
     for port in nova.neighbours.ports.values():
         port["binding:vif_type"] = "midonet" if port["device_id"] == host.server else port["binding:vif_type"]
     broker.append(host.report(node_uuid="another"))
+    ((_, only),) = list_obstacles(nova.check(code=1))
+    assert "a machine whose compute_id is another" in only
+    broker.append(host.report())
     found = "\n".join(text for _, text in list_obstacles(nova.check(code=1)))
-    for expected in ("volume foreign", "binding type midonet", f"{deleted} (leftover)", "compute_id has another"):
+    for expected in ("volume foreign", "binding type midonet", f"(leftover) on {host.name}: Its server is deleted."):
         assert expected in found
 
     assert "--set-aside names typo" in run(*kilonova.list_import_words(nova, "--set-aside", "typo"), code=1)
@@ -148,3 +151,17 @@ def test_a_broker_keeps_the_latest_report_of_each_host(nova, host):
             host_reports.send(conf, host.name, report)
         assert host_reports.read(conf, url, ["unknown", host.name]) == {host.name: latest}
         assert nova.check()["unchecked_hosts"] == []
+
+
+@pytest.mark.rabbitmq
+def test_the_last_pass_finds_a_nova_compute_that_runs_without_a_conductor(nova, kilonova, host):
+    import kombu
+
+    kilonova.copy(nova, "--set-aside", host.name)
+    kilonova.pass_comparison()
+    with rabbitmq.virtual_host() as url, kombu.Connection(url.replace("rabbit:", "amqp:")) as connection:
+        nova.file.write_text(nova.file.read_text().replace("rabbit://127.0.0.1:9/nova", url))
+        with kombu.Consumer(connection, kombu.Queue(f"compute.{host.name}")):
+            found = list_obstacles(kilonova.copy(nova, "--final", "--set-aside", host.name, code=1))
+            assert found == [("running", f"host {host.name}: Its nova-compute still listens at the broker.")]
+        kilonova.copy(nova, "--final", "--set-aside", host.name)

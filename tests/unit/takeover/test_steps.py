@@ -43,7 +43,12 @@ def test_the_printed_steps_lead_from_no_database_to_the_switch(nova, tmp_path):
     words = shlex.split(read_step(kilonova).splitlines()[1])
     urls = {option.split("=")[1] + "=URL": option.partition("=")[2] for option in nova.cell_options}
     assert "Kilonova now runs the cloud" in run(*(urls.get(word, word) for word in words[1:]))
-    assert "the agent on sim-0001" in read_step(kilonova)
+    assert re.search("Start the API.* the agent on sim-0001", read_step(kilonova))
+    urls = ("--nova", "http://127.0.0.1:9/v2.1", "http://127.0.0.1:9")
+    compare = ("import", "compare", "--config-file", nova.file, "--into", kilonova.file, *urls)
+    assert "The switch has been made" in run(*compare, code=1)
+    run("export", "freeze", "--config-file", kilonova.file)
+    assert f"kilonova export nova --config-file {kilonova.file}" in read_step(kilonova)
 
 
 @pytest.mark.slow
