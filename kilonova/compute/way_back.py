@@ -9,7 +9,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core import image_properties
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, Unavailable
-from kilonova.db.queries import way_back
+from kilonova.db.queries import takeover, way_back
 
 ENCRYPTION_SPEC: Final = "hw:mem_encryption_model"
 ENCRYPTION_PROPERTY: Final = "hw_mem_encryption_model"
@@ -31,6 +31,12 @@ class ChangesFrozen(Unavailable):
     code = "changes_frozen"
     message = "The cloud accepts no changes during maintenance. Try again later."
     is_outage = True
+
+
+def require_not_taken(api: ApiContext) -> None:
+    """Raise GivenBack in a process that still runs after an export, because Nova would not get the change."""
+    if api.way_back.get().is_taken:
+        raise takeover.GivenBack
 
 
 def require_not_frozen(api: ApiContext, ctx: Context) -> None:

@@ -50,6 +50,11 @@ class ActivityWatch:
         remedy = f"Stop all services of {self._product}, and whatever else writes to its databases."
         return [obstacle_kinds.RUNNING.of(self._product, f"It still writes: {names}.", remedy)]
 
+    def finish_again(self) -> list[Obstacle]:
+        """Return the result of `finish` after the APIs have had time to notice a new phase."""
+        self._until = clock.monotonic() + _MARGIN
+        return self.finish()
+
     def _read(self) -> dict[tuple[int, str], Any]:
         marks: dict[tuple[int, str], Any] = {}
         for number, url in enumerate(self._urls):

@@ -80,8 +80,10 @@ def make_app(
 
 
 def _refuse_while_frozen(request: AnyRequest) -> None:
-    op = request.op
-    if op.method not in ("GET", "HEAD") and (op.action or op.path) not in _WHILE_FROZEN:
+    if (op := request.op).method in ("GET", "HEAD"):
+        return
+    way_back.require_not_taken(request.api)
+    if (op.action or op.path) not in _WHILE_FROZEN:
         way_back.require_not_frozen(request.api, request.ctx)
 
 

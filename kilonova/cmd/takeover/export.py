@@ -107,4 +107,4 @@ def _export(arguments: argparse.Namespace) -> int:
     conclusion = "Nova's new databases are filled." if written else "Nothing was written."
     obstacles = f" Obstacles: {len(report.obstacles)}." if report.obstacles else " Nothing stands in the way."
     takeover_output.print_report(report, arguments.format, conclusion + obstacles, "Converted")
-    return 1 if report.obstacles and not written else 0
+    return 1 if report.obstacles and not arguments.force else 0

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Iterable
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import takeover_output
 from kilonova.cmd.support.service_process import BadConfiguration
@@ -18,6 +18,11 @@ if TYPE_CHECKING:
     from kilonova.takeover.problems import Obstacle
     from kilonova.virt.libvirt.nova.host_report import HostReport
     from kilonova.virt.libvirt.nova.inspection import HostObstacle
+
+_RELEASED: Final = (
+    "nova-compute can start. If anything has changed since the switch, start it only with the databases that"
+    " `kilonova export nova` has filled."
+)
 
 
 def configure_check(parser: argparse.ArgumentParser) -> None:
@@ -95,7 +100,7 @@ def release(arguments: argparse.Namespace) -> int:
     if report.obstacles:
         conclusion = f"Nothing was changed. Obstacles: {len(report.obstacles)}."
     else:
-        conclusion = "Nothing was changed. Nova can take this host." if arguments.dry_run else "nova-compute can start."
+        conclusion = "Nothing was changed. Nova can take this host." if arguments.dry_run else _RELEASED
     takeover_output.print_report(report, arguments.format, conclusion)
     return 1 if report.obstacles else 0
 

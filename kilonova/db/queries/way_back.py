@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -9,6 +10,7 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.core.data_classes import dataclass
 from kilonova.db.api_schema import host_mappings, takeover, way_back
+from kilonova.db.queries.takeover import EXPORTED
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -28,12 +30,13 @@ _ORIGIN = sa.select(
 
 @dataclass(frozen=True, slots=True)
 class WayBack:
-    """The row of `way_back`. The defaults stand for a missing row."""
+    """The row of `way_back`. The defaults stand for a missing row. Only the cache sets `is_taken`, after an export."""
 
     state: str | None = None
     frozen: bool = False
     service_version: int | None = None
     baseline: str | None = None
+    is_taken: bool = False
 
 
 def get(api: Database) -> WayBack:
@@ -62,7 +65,7 @@ class WayBackCache:
             with api.read() as connection:
                 origin = connection.execute(_ORIGIN).one()
             if origin.phase is not None:
-                self._value = get(api)
+                self._value = replace(get(api), is_taken=origin.phase == EXPORTED)
             elif origin.host is not None:
                 self._api = None
             self._expires_at = clock.monotonic() + _CACHE_SECONDS

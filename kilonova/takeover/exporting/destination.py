@@ -73,13 +73,14 @@ class Destination:
             for key in unique_keys.KEYS[name]
         }
 
-    def require_empty(self, names: Iterable[str]) -> None:
-        """Raise TakeoverRefused if one of the tables has a row."""
+    def require_empty(self, names: Iterable[str], *, is_repeated: bool = False) -> None:
+        """Raise TakeoverRefused if one of the tables has a row. is_repeated: the cloud has been given back."""
+        advice = "The cloud has been given back already." if is_repeated else "Create them anew."
         for name in names:
             if self.connection.execute(self.tables[name].select().limit(1)).first():
                 raise TakeoverRefused(
                     reason=f"The database {mask_password(self.connection.engine.url)} has rows in {name}. An export"
-                    " fills only new databases, on which no service has run."
+                    f" fills only new databases, on which no service has run. {advice}"
                 )
 
     def fetch_sort_keys(self, table: str, column: str, texts: Collection[str]) -> dict[str, str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import ExitStack
+from dataclasses import replace
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -36,6 +37,7 @@ from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaUrls
 
 _UNFINISHED: Final = ("running", "undoing", "parked")
+_REPEAT: Final = "Nova's new databases lack that change. Stop Kilonova's APIs, and export again into empty databases."
 _NOT_EXPORTED: Final = {
     "archived_rows": "Kilonova has archived these rows",
     "console_auth_tokens": "console URLs expire within minutes; users request new ones",
@@ -84,6 +86,7 @@ def export(cells: Cells, options: ExportOptions) -> tuple[Report, bool]:
     if written and not options.force and takeover.get_phase(cells.api) != takeover.COPYING:
         with cells.api.write() as connection:
             takeover.set_phase(connection, takeover.EXPORTED)
+        report.obstacles += [replace(row, remedy=_REPEAT) for row in watch.finish_again()] if watch else []
     return report, written
 
 
@@ -116,7 +119,8 @@ class _Export:
         mappings = api.read("cell_mappings")
         pairs = target.pair_cells(source.read("cell_mappings"), mappings, "The new Nova")
         urls = {row["uuid"]: url for row, url in zip(mappings, self._options.nova.locate(mappings), strict=True)}
-        self.destinations[0].require_empty((*API_TABLES, "instance_mappings", "request_specs"))
+        is_repeated = takeover.get_phase(self._cells.api) == takeover.EXPORTED
+        self.destinations[0].require_empty((*API_TABLES, "instance_mappings", "request_specs"), is_repeated=is_repeated)
         ids = {row["uuid"]: row["id"] for row in mappings}
         cell_ids = {ours: ids[theirs] for ours, theirs in pairs.items()}
         cells = [self._open_cell(cell, urls[pairs[cell.uuid]]) for cell in self._cells.list_all()]

@@ -1,9 +1,11 @@
 """`kilonova export nova`, checked by importing its result again. tests/takeover gives it to real Nova."""
 
+from datetime import datetime
 from functools import partial
 
 import pytest
 
+from kilonova.db import api_schema
 from kilonova.db.queries import takeover
 from kilonova.sql.engine import Database
 from kilonova.takeover.importing.server_reading import SERVER_COLUMNS
@@ -97,7 +99,24 @@ def test_no_service_starts_after_the_cloud_was_given_back(nova, kilonova, new_no
     for start in (takeover.require_not_copy, partial(read_only.while_copy, None)):
         with pytest.raises(takeover.GivenBack):
             start(api)
+    assert "given back already" in run(
+        "export", "nova", *config, "--into", new_nova.file, *new_nova.cell_options, code=1
+    )
     assert "was given back" in run("import", "finish", "--without-hosts", *config, code=1)
     run("export", "cancel", *config)
     assert takeover.is_unfinished(api)
     api.dispose()
+
+
+def test_a_change_just_before_the_api_notices_the_export_is_reported(nova, kilonova, new_nova, monkeypatch):
+    def change_and_set_phase(connection, phase):
+        connection.execute(api_schema.flavors.update(), {"updated_at": datetime(2040, 1, 1)})
+        set_phase(connection, phase)
+
+    kilonova.copy(nova)
+    kilonova.pass_comparison()
+    kilonova.copy(nova, "--final")
+    set_phase = takeover.set_phase
+    monkeypatch.setattr(takeover, "set_phase", change_and_set_phase)
+    (obstacle,) = kilonova.export(new_nova, code=1)["obstacles"]
+    assert ("flavors" in obstacle["problem"], "export again" in obstacle["remedy"]) == (True, True)

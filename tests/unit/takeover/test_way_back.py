@@ -1,5 +1,7 @@
 """Which way back applies, and what the API refuses to keep it open."""
 
+from contextlib import closing
+
 import pytest
 
 from kilonova.cmd.takeover import deployments
@@ -10,6 +12,7 @@ from kilonova.takeover import way_back
 from tests.support import resources
 from tests.support.cloud import start_cloud
 from tests.support.resources import NETWORK
+from tests.support.waiting import advance
 from tests.takeover import user_requests
 from tests.takeover.offline import run
 
@@ -113,6 +116,16 @@ def test_a_frozen_cloud_lets_members_only_end_what_blocks_an_export(cloud):
     resources.act(cloud.admin, server, "os-stop", until="SHUTOFF")
     run("export", "unfreeze", *config)
     resources.act(member, server, "os-start", until="ACTIVE")
+
+
+def test_an_api_that_still_runs_after_the_export_refuses_all_changes(cloud):
+    server = resources.boot_bare(cloud.demo)
+    with closing(Database(user_requests.open_databases(cloud).url_of("api"))) as api, api.write() as connection:
+        takeover.set_phase(connection, takeover.EXPORTED)
+    advance(1)
+    for user in (cloud.demo, cloud.admin):
+        assert "given back" in user.refused(409, "PUT", f"/servers/{server['id']}", {"server": {"name": "lost"}})
+    assert cloud.demo.get(f"/servers/{server['id']}")["server"]["name"] == server["name"]
 
 
 def test_memory_encryption_that_the_former_nova_lacks_is_refused_until_the_way_back_is_given_up(cloud):
