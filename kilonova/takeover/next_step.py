@@ -68,7 +68,8 @@ def describe(cells: Cells | None, files: Sequence[str]) -> tuple[str, str]:
         export = ("kilonova", "export", "nova", *_repeat("--config-file", files), "--into", "NOVAS_NEW_FILE")
         return _GO_BACK, shlex.join((*export, "--dry-run"))
     if awaited := last_pass.list_awaited_hosts(cells):
-        return f"{_START} Then start the agent on {list_names(awaited)}, on one host first. {_AGENT}", ""
+        placement = "Start Kilonova's Placement. " if records.read_fact(cells.api, records.PLACEMENT) else ""
+        return f"{placement}{_START} Then start the agent on {list_names(awaited)}, on one host first. {_AGENT}", ""
     if phase == takeover.SWITCHED:
         finish = shlex.join(("kilonova", "import", "finish", *_repeat("--config-file", files)))
         doctor = shlex.join(("kilonova", "doctor", *_repeat("--config-file", files)))
@@ -82,11 +83,15 @@ def _before_switch(last: dict[str, Any], comparison: dict[str, Any] | None, file
     if not last:
         return f"Run `{_CHECK_HOST}` on each compute host, and then copy Nova's databases:", copy
     if last["obstacles"]:
-        return f"Follow the remedies of the last pass's obstacles ({last['obstacles']}), and repeat it:", copy
+        return f"Follow the remedies of the latest pass's obstacles ({last['obstacles']}), and repeat it:", copy
     if last["unchecked"]:
         return f"Run `{_CHECK_HOST}` on {list_names(last['unchecked'])}, and repeat the pass:", copy
     if comparison is None or comparison["unexplained"]:
-        text = "Remove or accept the differences, and compare again:" if comparison else "Compare the copy with Nova:"
+        text = (
+            "Remove the differences or add --accept, and compare again:"
+            if comparison
+            else "Compare the copy with Nova:"
+        )
         urls = ("--nova", *comparison["nova_urls"]) if comparison and comparison["nova_urls"] else _NOVA_URLS
         return text, shlex.join(("kilonova", "import", "compare", *files, *(url.rstrip("/") for url in urls)))
     leave_out = " --leave-out-damaged" if last["leftovers"] else ""

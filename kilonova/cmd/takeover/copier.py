@@ -15,6 +15,7 @@ from kilonova.cells.cell_databases import Cells
 from kilonova.cells.cell_urls import ConfiguredUrls
 from kilonova.cmd.support import nova_options
 from kilonova.cmd.support.progress import ProgressPrinter
+from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.cmd.takeover import deployments, host_brokers
 from kilonova.compute import settings
 from kilonova.conf import database_urls
@@ -28,6 +29,7 @@ from kilonova.placement.store import db_sync
 from kilonova.placement.store.claims import IncompleteConsumer
 from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable, translate_errors
 from kilonova.sql.engine import Database
+from kilonova.sql.migrate import DatabaseOfOpenStack
 from kilonova.takeover import next_step, obstacle_kinds, source, target
 from kilonova.takeover.activity import ActivityWatch
 from kilonova.takeover.importing import cell_creation, importer, last_pass
@@ -197,7 +199,11 @@ def _copy_placement(files: Sequence[Path], report: Report, *, dry_run: bool) -> 
         database: Database = database_urls.build_opener(conf, "placement_database")(ours)
         stack.callback(database.dispose)
         options = placement_importer.ImportOptions(dry_run=dry_run, incomplete=owner)
-        result = placement_importer.run(database, theirs, options, ProgressPrinter())
+        try:
+            result = placement_importer.run(database, theirs, options, ProgressPrinter())
+        except DatabaseOfOpenStack as error:
+            text = f"{files[1]} names a database of OpenStack. The second file of --placement must be Kilonova's."
+            raise BadConfiguration(text) from error
     counted = (row for row in result.compared if row.what in ("providers", "consumers"))
     report.copied.update({f"{row.what} in Placement": row.source for row in counted})
     report.warnings += [f"Placement: {note}." for note in result.notes]

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from kilonova.cmd.support import nova_options, takeover_output
 from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.cmd.takeover import deployments
+from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
     from kilonova.takeover.problems import Report
@@ -68,9 +69,8 @@ def run(arguments: argparse.Namespace) -> int:
 def _conclude(arguments: argparse.Namespace, report: Report) -> str:
     from kilonova.takeover.next_step import list_names
 
-    done = (
-        "Nothing was written." if arguments.dry_run else f"The copy is up to date ({report.written} servers written)."
-    )
+    written = format_count(report.written, "server")
+    done = "Nothing was written." if arguments.dry_run else f"The copy is up to date ({written} written)."
     if report.obstacles:
         done += f" Obstacles to the switch: {len(report.obstacles)}."
     elif arguments.final:

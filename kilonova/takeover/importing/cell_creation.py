@@ -83,7 +83,8 @@ def plan(source: NovaSource, registered: Sequence[Any], ours: ConfiguredUrls, th
         )
     target.check_brokers(source, [cell.transport for cell in planned if cell.name != "cell0"], ours, theirs)
     if used := {target.locate(cell.database) for cell in planned} & set(target.list_locations(source)):
-        raise TakeoverRefused(reason=f"{min(used)} is a database of Nova. Change [database] in Kilonova's file.")
+        name = min(used).replace(":/", "/")
+        raise TakeoverRefused(reason=f"{name} is a database of Nova. Change [database] in Kilonova's file.")
     return planned
 
 

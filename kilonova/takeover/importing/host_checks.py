@@ -139,7 +139,7 @@ class HostChecks:
 
     def _describe_unclaimed(self, server: NovaServer | None) -> str:
         if server is None:
-            return "Its cell has no such server."
+            return "Its cell has no such server. First make sure that --config-file names the databases that Nova uses."
         if server.is_deleted or not server.instance["host"]:
             return "Its server is deleted." if server.is_deleted else "Its server has no host."
         problem = f"Its server is on {server.instance['host']}."

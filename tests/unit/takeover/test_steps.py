@@ -96,3 +96,9 @@ def test_the_report_for_10000_servers_fits_on_a_screen(capsys):
 def test_the_manual_lists_each_kind_of_obstacle():
     table = MANUAL.read_text().partition("| Kind | Obstacle |")[2].partition("\n\n")[0]
     assert set(re.findall(r"^\| `(\w+)`", table, re.MULTILINE)) == obstacle_kinds.KINDS.keys()
+
+
+@pytest.mark.slow
+def test_a_wrong_file_of_placement_is_named(nova, kilonova):
+    printed = run(*kilonova.list_import_words(nova, "--dry-run", "--placement", nova.file, nova.file), code=1)
+    assert f"{nova.file} names a database of OpenStack. The second file" in printed

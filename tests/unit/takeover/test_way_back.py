@@ -1,7 +1,5 @@
 """Which way back applies, and what the API refuses to keep it open."""
 
-from contextlib import closing
-
 import pytest
 
 from kilonova.cmd.takeover import deployments
@@ -119,8 +117,8 @@ def test_a_frozen_cloud_lets_members_only_end_what_blocks_an_export(cloud):
 
 
 def test_an_api_that_still_runs_after_the_export_refuses_all_changes(cloud):
-    server = resources.boot_bare(cloud.demo)
-    with closing(Database(user_requests.open_databases(cloud).url_of("api"))) as api, api.write() as connection:
+    kilonova, server = user_requests.open_databases(cloud), resources.boot_bare(cloud.demo)
+    with deployments.open_kilonova(deployments.load([kilonova.file])) as cells, cells.api.write() as connection:
         takeover.set_phase(connection, takeover.EXPORTED)
     advance(1)
     for user in (cloud.demo, cloud.admin):
