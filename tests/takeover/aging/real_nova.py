@@ -95,6 +95,9 @@ class RealNova:
     def confirm_resize(self, server):
         self._act(server, "confirmResize")
 
+    def change_power(self, server, action):
+        self._act(server, action)
+
     def delete(self, uuid):
         self.admin.compute.delete(f"/servers/{uuid}")
         wait_long(lambda: self.admin.compute.lacks(f"/servers/{uuid}"))
@@ -113,5 +116,5 @@ class RealNova:
             return len(actions) > before and events and all(event["finish_time"] for event in events)
 
         before = len(server.select("instance_actions", action=action))
-        self.admin.compute.post(f"/servers/{server.uuid}/action", {action: None})
+        self.admin.compute.post(f"/servers/{server.uuid}/action", {_REQUESTS.get(action, action): None})
         wait_long(has_ended, seconds=60)

@@ -7,6 +7,13 @@ from kilonova.takeover.obstacle_kinds import KINDS
 
 MANUAL = Path(__file__).parents[3] / "docs/deploy/migrating-from-nova.md"
 _UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_AROUND_A_STOP = {
+    "active": (("stop",), ("start",)),
+    "error": (("stop",), ()),
+    "paused": (("unpause", "stop"), ("start", "pause")),
+    "suspended": (("resume", "stop"), ("start", "suspend")),
+}
+"""By state: the actions that stop a server, and those that give it that state again."""
 
 
 def _find_uuid(text):
@@ -16,7 +23,7 @@ def _find_uuid(text):
 
 
 class Operator:
-    """nova: has `reset_state`, `unrescue`, `confirm_resize`, `delete`, `bind_port` and `set_image_property`.
+    """nova: a `RealNova`, or its stand-in for the recorded Nova.
 
     options: those that the remedies ask for in each pass.
     final_options: those for the last pass alone.
@@ -92,7 +99,15 @@ def _change_property(operator, obstacle):
     assert server.supported_property, "the server has nothing that Kilonova lacks"
     name, value = server.supported_property
     assert name in obstacle["problem"], f"it does not name {name}"
+    state = server.select("instances")[0]["vm_state"]
+    before, after = _AROUND_A_STOP.get(state, ((), ()))
+    for action in before:
+        operator.nova.change_power(server, action)
     operator.nova.set_image_property(server, name, value)
+    for action in after:
+        operator.nova.change_power(server, action)
+    if state == "error":
+        operator.nova.reset_state(server, state)
 
 
 def _set_aside(operator, obstacle):
@@ -111,7 +126,7 @@ _REMEDIES = {
     "resize": ("Confirm or revert", _confirm),
     "build": ("Wait until it is built", _end_build),
     "port_binding": ("`openstack port set --host HOST PORT`", _bind_port),
-    "hardware": ("`nova-manage image_property set`", _change_property),
+    "hardware": ("stop it, change the property with `nova-manage image_property set`, and start it", _change_property),
     "hypervisor": ("--set-aside", _set_aside),
     "leftover": ("--leave-out-damaged", _leave_out),
 }
