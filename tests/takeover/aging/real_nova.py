@@ -12,6 +12,7 @@ from tests.takeover.deployment import get_url
 DATABASES = ("nova_api", "nova_cell0", "nova", "placement")
 NEIGHBOURS = ("glance", "neutron", "cinder")
 PROGRAMS = ETC.parent / "nova-venv/bin"
+_REQUESTS = {"stop": "os-stop", "start": "os-start"}
 _IMAGES, _SAVED_IMAGES = ETC.parent / "state/glance/images", ETC.parent / "state/saved-images"
 
 

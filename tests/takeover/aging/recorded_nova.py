@@ -63,7 +63,12 @@ class RecordedApi:
     def bind_port(self, port, host):
         self._cloud.neighbours.update_port(port, host=host, vif_type="ovs")
 
+    def change_power(self, server, action):
+        server.set(vm_state={"stop": "stopped", "pause": "paused", "suspend": "suspended"}.get(action, "active"))
+
     def set_image_property(self, server, name, value):
+        state = server.select("instances")[0]["vm_state"]
+        assert state in ("stopped", "shelved", "shelved_offloaded"), f"nova-manage refuses a server that is {state}"
         server.set_system_metadata(**{f"image_{name}": value})
 
 

@@ -73,7 +73,7 @@ class SeedRun:
             blocking = [row for row in report["obstacles"] if not row["dispensable"]]
             assert (code == 1) == bool(blocking), f"the exit code is {code} with {len(blocking)} obstacles"
             new = [row for row in report["obstacles"] if row not in followed]
-            for obstacle in new:
+            for obstacle in sorted(new, key=lambda row: row["kind"] == "hardware"):  # its remedy needs an idle server
                 try:
                     self.operator.follow(obstacle)
                 except AssertionError as error:
