@@ -15,7 +15,10 @@ STRICT_HARDWARE: Final = "strict_hardware"
 DISK_POOL: Final = "disk_pool"
 """The key of `system_metadata` that names the storage pool with the server's local disks, if they are in one."""
 EC2_ID_PREFIX: Final = "ec2_id_"
-"""Followed by the UUID of a server from Nova or of its image, a key of `system_metadata` with its number in EC2 ids."""
+"""Followed by the UUID of a server from Nova or of its image, a key of `system_metadata` with its number in EC2 ids.
+
+The value is empty for a server that had none.
+"""
 SET_ASIDE: Final = "kilonova_set_aside"
 """The key of `system_metadata` that names a host which could not adopt the server's guest from Nova."""
 TPM_SECRET: Final = "vtpm_secret_uuid"

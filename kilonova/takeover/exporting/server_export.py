@@ -94,7 +94,7 @@ def _mark_deleted(instance: Row, tables: Mapping[str, list[Row]]) -> dict[str, l
 
 def get_ec2_ids(instance: Row) -> dict[str, int]:
     """Return the numbers that Nova had given a server and its images, by UUID."""
-    stored = instance["system_metadata"].items()
+    stored = ((key, value) for key, value in instance["system_metadata"].items() if value)
     return {key.removeprefix(EC2_ID_PREFIX): int(value) for key, value in stored if key.startswith(EC2_ID_PREFIX)}
 
 

@@ -100,6 +100,7 @@ def _convert_instance(server: NovaServer, flavor: Row, vifs: list[Row], devices:
     system = {entry["key"]: entry["value"] for entry in server.rows["instance_system_metadata"]}
     system = {key: value for key, value in system.items() if value is not None}
     reason, suspended = system.pop("locked_reason", None), row["vm_state"] == states.SUSPENDED
+    system[EC2_ID_PREFIX + server.uuid] = ""  # also marks it as imported
     system |= {f"{EC2_ID_PREFIX}{uuid}": str(number) for uuid, number in server.ec2_ids.items()}
     volumes = [device for device in devices if device["volume_id"]]
     return fit(

@@ -3,6 +3,7 @@
 import json
 
 from kilonova.core import states
+from kilonova.core.server import EC2_ID_PREFIX
 from kilonova.db.queries.migrations import UNDER_WAY
 
 _COLUMNS = (
@@ -27,6 +28,7 @@ def describe(copy, uuid):
         "is_mapped": any(one["cell_uuid"] for one in copy["api"].select("instance_mappings", **key)),
         "has_node": bool(cell.select("compute_nodes", uuid=row["compute_id"], host=row["host"])),
         "has_known_state": row["vm_state"] in states.STATUS,
+        "is_imported": EC2_ID_PREFIX + uuid in json.loads(row["system_metadata"]),
         "is_locked": bool(row["locked_by"]),
         "config_drive": bool(row["config_drive"]),
         "flavor_name": json.loads(row["flavor"]).get("name"),

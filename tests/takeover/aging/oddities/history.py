@@ -62,6 +62,7 @@ def fault_with_null_columns(server):
 @of_server("ec2")
 def no_ec2_id(server):
     server.cell.delete("instance_id_mappings", uuid=server.uuid)
+    server.expect(is_imported=True)
 
 
 @of_server("ec2")
