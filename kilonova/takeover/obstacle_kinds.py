@@ -36,7 +36,7 @@ PORT_BINDING: Final = Kind(
 HARDWARE: Final = Kind(
     "hardware",
     "Resize it to another flavor, or stop it, change the property with `nova-manage image_property set`, and start it. "
-    + _OR_SET_ASIDE,
+    f"If Nova refuses to stop it, first run `openstack server set --state active`. {_OR_SET_ASIDE}",
 )
 ENCRYPTED_DISKS: Final = Kind("encrypted_disks", f"Move its data to a new server with plain disks. {_OR_SET_ASIDE}")
 HYPERVISOR: Final = Kind(

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 import kilonova
 from kilonova.core import clock
 from kilonova.core.data_classes import dataclass
+from kilonova.db.queries.migrations import UNDER_WAY
 from kilonova.takeover.problems import Report
 from kilonova.takeover.rows import EPOCH, Row, group_by, is_current
 from kilonova.takeover.snapshot import Snapshot
@@ -59,8 +60,12 @@ class NovaServer:
 
     @property
     def changed_at(self) -> datetime:
-        """When Nova has last written the server, one of its actions or one of its migrations."""
-        rows = (self.instance, *self.rows["instance_actions"], *self.rows["migrations"])
+        """When Nova has last written the server, one of its actions, or a migration that has not ended.
+
+        Nova also writes an old migration when a request reads it.
+        """
+        moves = (row for row in self.rows["migrations"] if row["status"] in UNDER_WAY)
+        rows = (self.instance, *self.rows["instance_actions"], *moves)
         times = (row.get(name) for row in rows for name in ("created_at", "updated_at", "deleted_at"))
         return max((time for time in times if type(time) is datetime), default=EPOCH)
 

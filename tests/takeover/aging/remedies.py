@@ -7,6 +7,7 @@ from kilonova.takeover.obstacle_kinds import KINDS
 
 MANUAL = Path(__file__).parents[3] / "docs/deploy/migrating-from-nova.md"
 _UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_OFF = ("stopped", "shelved", "shelved_offloaded")
 _AROUND_A_STOP = {
     "active": (("stop",), ("start",)),
     "error": (("stop",), ()),
@@ -99,7 +100,11 @@ def _change_property(operator, obstacle):
     assert server.supported_property, "the server has nothing that Kilonova lacks"
     name, value = server.supported_property
     assert name in obstacle["problem"], f"it does not name {name}"
-    state = server.select("instances")[0]["vm_state"]
+    (row,) = server.select("instances")
+    if row["task_state"] or (state := row["vm_state"]) not in (*_AROUND_A_STOP, *_OFF):
+        assert "If Nova refuses to stop it, first run `openstack server set --state active`" in obstacle["remedy"]
+        operator.nova.reset_state(server, state := "active")
+        server.expect(vm_state=state)
     before, after = _AROUND_A_STOP.get(state, ((), ()))
     for action in before:
         operator.nova.change_power(server, action)

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from kilonova.core import clock
 from kilonova.takeover.formats import hardware
 from kilonova.takeover.importing import repairs
 from tests.takeover import recorded
@@ -183,3 +184,11 @@ def test_a_pci_request_from_before_stein_belongs_to_a_port_or_is_left_out():
     requests = [request("1", "b"), request("2", alias="gpu"), request("3", "a"), request("4", "a")]
     assigned = hardware.assign_ports(requests, [*vifs, {"id": "plain"}])
     assert [(row.id, row.requester) for row in assigned] == [("1", "b"), ("2", None), ("3", "a")]
+
+
+def test_a_task_stays_stuck_when_nova_writes_an_ended_migration(nova):
+    server, old = nova.find("moved"), "created_at = '2017-03-01 10:00:00', updated_at = NULL"
+    nova.sql("nova", f"UPDATE instances SET task_state = 'rebooting', {old} WHERE uuid = :id", id=server)
+    nova.sql("nova", f"UPDATE instance_actions SET {old} WHERE instance_uuid = :id", id=server)
+    nova.sql("nova", "UPDATE migrations SET updated_at = :now WHERE instance_uuid = :id", id=server, now=clock.utcnow())
+    assert nova.check()["obstacles"] == []
