@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.bus.rpc_method import Call
+
+UNBOUND: Final = (None, "", "unbound", "binding_failed")
+"""The binding types of a port that no host can plug."""
 
 
 class AdoptHost(msgspec.Struct, frozen=True):

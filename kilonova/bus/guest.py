@@ -5,7 +5,7 @@ These structs are parts of RPC messages (`bus.calls`), so they may gain only opt
 
 from __future__ import annotations
 
-from typing import Any, Final, Literal
+from typing import Any, Literal
 
 import msgspec
 
@@ -14,9 +14,6 @@ from kilonova.core.pci.requests import PciRequest
 
 Version = Literal["original", "copy"]
 """The two guests of a server from its resize or cold migration until that is confirmed or reverted."""
-
-UNBOUND: Final = (None, "", "unbound", "binding_failed")
-"""The binding types of a port that no host can plug."""
 
 
 class Image(msgspec.Struct, frozen=True, omit_defaults=True):

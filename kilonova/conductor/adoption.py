@@ -9,8 +9,8 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
-from kilonova.bus.adoption import AdoptHost, Adoption, adopt_host
-from kilonova.bus.guest import UNBOUND, GuestSpec
+from kilonova.bus.adoption import UNBOUND, AdoptHost, Adoption, adopt_host
+from kilonova.bus.guest import GuestSpec
 from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network import port_binding

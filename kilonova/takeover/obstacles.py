@@ -7,7 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.bus.guest import UNBOUND, GuestSpec, Image, Vif
+from kilonova.bus.adoption import UNBOUND
+from kilonova.bus.guest import GuestSpec, Image, Vif
 from kilonova.compute.servers import flavor_image_validation
 from kilonova.core import image_properties, states
 from kilonova.core.errors import KilonovaError

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.bus.guest import UNBOUND
+from kilonova.bus.adoption import UNBOUND
 from kilonova.compute.servers.network import port_binding
 from kilonova.core import json
 from kilonova.takeover.formats import interfaces

@@ -14,7 +14,8 @@ from xml.etree import ElementTree as ET
 import msgspec
 from msgspec.structs import replace
 
-from kilonova.bus.guest import UNBOUND, GuestSpec
+from kilonova.bus.adoption import UNBOUND
+from kilonova.bus.guest import GuestSpec
 from kilonova.core.pci.mdev import MediatedDevice
 from kilonova.virt.driver import GuestAborted, GuestFailed
 from kilonova.virt.host import CellFacts
