@@ -25,7 +25,7 @@ from tests.support.waiting import wait_until
 
 SECONDS = float(os.environ.get("KILONOVA_TEST_FAULT_SECONDS", "3"))
 WORKERS = 8  # threads that ask, as many as an HTTP server may have
-PAUSE = max(0.0, SECONDS - 3) / 40  # between requests, so that the servers of a long fault fit on the hosts
+PAUSE = SECONDS / 42  # between requests, so that the ordered servers fit on the hosts, however fast the machine is
 TIMED = "KILONOVA_TEST_FAULT_SECONDS" in os.environ  # only the last tier measures latency
 ANSWERED_WITHIN = 4.0 if TIMED else math.inf  # seconds: two, and as much for a busy machine that runs the test
 SOUND_WITHIN = 10.0 if TIMED else 120.0
