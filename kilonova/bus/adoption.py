@@ -32,7 +32,7 @@ class Adoption(msgspec.Struct, frozen=True):
     """The records of a host in the imported databases.
 
     node: the name of its compute node; None if the host was not imported.
-    finished: the operator has finished the takeover.
+    finished: the operator has finished the takeover, or has handed this host over on its own.
     guests: the specs of those requested guests whose servers are on the host.
     other_host: the host that has the compute node, if that is not the requested one.
     failures: why a requested guest has no spec, although its server is on the host.

@@ -148,7 +148,7 @@ def _update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Ma
     if ZONE in changes:
         if not zone:
             raise ZoneNameInvalid(aggregate=aggregate.name)
-        _check_servers_keep_zone(api, aggregate, zone, aggregate.hosts, what)
+        check_servers_keep_zone(api, aggregate, zone, aggregate.hosts, what)
     try:
         with api.cells.api.write() as connection:
             current = _lock_aggregate(connection, aggregate.id)
@@ -194,7 +194,7 @@ def _add_host(api: ApiContext, aggregate: Aggregate, host: str, provider: str | 
         raise HostInAggregate(aggregate=aggregate.name, host=host)
     what = f"add host {host} to aggregate {aggregate.name}"
     if aggregate.zone is not None:
-        _check_servers_keep_zone(api, aggregate, aggregate.zone, [host], what)
+        check_servers_keep_zone(api, aggregate, aggregate.zone, [host], what)
     try:
         with api.cells.api.write() as connection:
             current = _lock_aggregate(connection, aggregate.id)
@@ -251,7 +251,7 @@ def remove_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
             raise HostNotInAggregate(aggregate=aggregate.name, host=host)
         if aggregate.zone is not None:
             what = f"remove host {host} from aggregate {aggregate.name}"
-            _check_servers_keep_zone(api, aggregate, None, [host], what)
+            check_servers_keep_zone(api, aggregate, None, [host], what)
     return drop_host(api, aggregate, host)
 
 
@@ -319,7 +319,7 @@ def _check_one_zone(connection: Connection, aggregate: Aggregate, zone: str, mem
             raise ZoneConflict(what=what, why=f"host {host} is in availability zone {other_zone}")
 
 
-def _check_servers_keep_zone(
+def check_servers_keep_zone(
     api: ApiContext, aggregate: Aggregate, zone: str | None, members: Sequence[str], what: str
 ) -> None:
     """Raise ZoneConflict if a host with servers would change its availability zone.

@@ -75,6 +75,8 @@ def read(api: ApiContext, selection: HostSelection) -> Doc:
     servers = _list_servers_by_host(api, matching[selection.offset : selection.offset + MAX_HOSTS])
     if sum(map(len, servers.values())) < _MAX_SERVERS:
         hosts = [_refresh_usage(row, servers[row.name]) if row.name in servers else row for row in hosts]
+    if any(row.owner for row in hosts):  # the cloud is shared with Nova
+        hosts = [row._replace(owner=row.owner or "kilonova") for row in hosts]
     listed, state_of = [row for row in hosts if row.name in servers], _get_host_states(api, hosts)
     return {
         "grouped": grouped,
@@ -150,7 +152,8 @@ def _refresh_usage(host: HostRow, servers: list[ServerRow]) -> HostRow:
 
 def _build_host_entry(host: HostRow, zone: str, state: str, servers: list[ServerRow]) -> Doc:
     entries = [{"id": row.id, "name": row.name, "status": to_status(row.vm_state, row.task_state)} for row in servers]
-    return {"name": host.name, "zone": zone, "state": state, "servers": entries, **_sum_usage([host])}
+    owner = {"owner": host.owner} if host.owner else {}
+    return {"name": host.name, "zone": zone, "state": state, "servers": entries, **owner, **_sum_usage([host])}
 
 
 def _build_zone_entry(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:

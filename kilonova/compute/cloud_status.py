@@ -18,6 +18,7 @@ from kilonova.compute.cell_fanout import read_cell
 from kilonova.compute.ha.transitions import NEEDS_OPERATOR
 from kilonova.core import clock, host_faults, liveness
 from kilonova.core.data_classes import dataclass
+from kilonova.core.owners import NOVA
 from kilonova.core.releases import OLDEST_AGENT_RELEASE
 from kilonova.db.queries import cloud_overview, cloud_status, failed_checks, host_recoveries, services
 from kilonova.db.queries.host_recoveries import Recovery
@@ -61,7 +62,9 @@ class _Reader:
         rows = services.list_services(connection)
         hosts = [row for row in rows if row.binary == COMPUTE]
         releases, own_releases = cloud_status.get_releases(connection), cloud_status.get_service_releases(connection)
-        counts = Counter((self._get_state(row), releases.get(row.host), row.version) for row in hosts)
+        counts = Counter(
+            (self._get_state(row), releases.get(row.host), row.version) for row in hosts if row.owner != NOVA
+        )
         return {
             "services": [self._format_service(row, own_releases.get(row.id)) for row in rows if row.binary != COMPUTE],
             "agents": [

@@ -99,7 +99,7 @@ def _create(
 ) -> tuple[Any, str | None]:
     database, read_limits = api.cells.api, quotas.build_caller_limits_reader(api, ctx)
     with database.read() as connection:
-        _check_quota(api, connection, read_limits(connection), ctx, user_id)
+        check_quota(api, connection, read_limits(connection), ctx, user_id)
     private, event = None, "create" if public_key is None else "import"
     row = {"user_id": user_id, "name": name, "type": kind, "public_key": public_key}
     resources.send_keypair(api, f"{event}.start", row)
@@ -115,7 +115,7 @@ def _create(
     try:
         with database.write() as connection:
             quota_rows.lock(connection, user_id)
-            _check_quota(api, connection, read_limits(connection), ctx, user_id)
+            check_quota(api, connection, read_limits(connection), ctx, user_id)
             keypairs.insert(connection, row)
     except Exception as error:
         if not is_duplicate(error):
@@ -125,7 +125,8 @@ def _create(
     return find(api, user_id, name), private
 
 
-def _check_quota(api: ApiContext, connection: Connection, limits: quotas.Limits, ctx: Context, user_id: str) -> None:
+def check_quota(api: ApiContext, connection: Connection, limits: quotas.Limits, ctx: Context, user_id: str) -> None:
+    """Raise KeypairsOverQuota unless a user may have another key pair."""
     limit = limits["key_pairs"]
     if 0 <= limit <= keypairs.count(connection, user_id):
         command = quotas.format_raise_command(api.settings, "key_pairs", ctx.project_id)

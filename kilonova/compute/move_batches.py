@@ -29,6 +29,7 @@ from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Forbidden, NotFound
 from kilonova.core.image_properties import is_true
+from kilonova.core.owners import NotOwned
 from kilonova.core.scheduling.move_plan import HostRule, Preference
 from kilonova.core.server import Server
 from kilonova.db.queries import host_workload, move_batches, move_planning, servers, zones
@@ -189,8 +190,8 @@ def _find_opt_out(server: Server) -> str | None:
 
 
 def takes_servers(api: ApiContext, service: Service) -> bool:
-    """Return whether a compute service is enabled and up."""
-    return not service.disabled and service.is_up(clock.utcnow(), api.settings.service_down_time)
+    """Return whether a compute service is Kilonova's, enabled and up."""
+    return not (service.disabled or service.owner) and service.is_up(clock.utcnow(), api.settings.service_down_time)
 
 
 def _get_drain_reason(service: Service) -> str:
@@ -204,6 +205,8 @@ def _load_servers(database: Database, host: str) -> list[Server]:
 
 
 def _check_up(api: ApiContext, service: Service) -> None:
+    if service.owner:
+        raise NotOwned(subject=f"Host {service.host}")
     if not services.get_status(api, service).up:
         raise HostNotUp(host=service.host)
 

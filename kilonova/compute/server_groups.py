@@ -16,6 +16,7 @@ from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Invalid, NotFound, OverQuota
 from kilonova.db.queries import build_requests, server_groups, servers
 from kilonova.db.queries import quotas as quota_rows
+from kilonova.sql.connection import Connection
 
 
 class GroupNotFound(NotFound):
@@ -109,20 +110,26 @@ def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping
     read_limits = quotas.build_limits_reader(api, project)
     with api.cells.api.write() as connection:
         quota_rows.lock(connection, project)
-        limit = read_limits(connection)["server_groups"]
-        if 0 <= limit <= server_groups.count_for_project(connection, project):
-            command = quotas.format_raise_command(api.settings, "server_groups", project)
-            raise GroupsOverQuota(limit=limit, command=command)
-        limit = quotas.read_user_limits(connection, api.settings, ctx).get("server_groups", -1)
-        if 0 <= limit <= server_groups.count_for_project(connection, project, ctx.user_id):
-            command = f"nova quota-update --user {ctx.user_id} --server-groups <number> {project}"
-            raise GroupsOverQuota(limit=limit, command=command)
+        check_quota(api, connection, read_limits(connection), ctx)
         if rules and policy != "anti-affinity":
             raise RulesInvalid(policy=policy)
         text = json.dump_str(dict(rules))
         server_groups.insert(connection, uuid, name, policy, text, project, ctx.user_id)
     resources.prepare_group(api, "create", uuid)()
     return find(api, ctx, uuid)
+
+
+def check_quota(api: ApiContext, connection: Connection, limits: quotas.Limits, ctx: Context) -> None:
+    """Raise GroupsOverQuota unless the caller may create another group. limits: the project's."""
+    project = ctx.project_id
+    limit = limits["server_groups"]
+    if 0 <= limit <= server_groups.count_for_project(connection, project):
+        command = quotas.format_raise_command(api.settings, "server_groups", project)
+        raise GroupsOverQuota(limit=limit, command=command)
+    limit = quotas.read_user_limits(connection, api.settings, ctx).get("server_groups", -1)
+    if 0 <= limit <= server_groups.count_for_project(connection, project, ctx.user_id):
+        command = f"nova quota-update --user {ctx.user_id} --server-groups <number> {project}"
+        raise GroupsOverQuota(limit=limit, command=command)
 
 
 def delete(api: ApiContext, group: ServerGroup) -> None:

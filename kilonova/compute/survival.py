@@ -92,7 +92,7 @@ def _list_fullest(api: ApiContext, host_modes: modes.Modes, count: int) -> list[
                 move_planning.sum_usage_by_host(connection),
                 services.list_services(connection, binary=COMPUTE),
             )
-        for service in rows:
+        for service in (row for row in rows if not row.owner):
             host = LostHost(service.host, *usage.get(service.host, (0, 0)), host_modes.get(service.host).mode)
             ranked.append(((-host.memory_mb, -host.vcpus, not takes_servers(api, service), host.host), host, cell))
     if count > len(ranked):

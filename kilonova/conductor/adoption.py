@@ -15,7 +15,7 @@ from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network import port_binding
 from kilonova.compute.servers.storage.shares import ACCESS_TYPES
-from kilonova.core import json
+from kilonova.core import json, owners
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import SET_ASIDE, Server, ServerExtra
@@ -33,9 +33,11 @@ def build_handlers(api: ApiContext, cell: Database) -> dict[str, Handler]:
         phase = takeover.get_phase(api.cells.api)
         if phase is None or (found := takeover.find_node(cell, request.node_uuid)) is None:
             return Adoption()
-        host, node = found
+        host, node, owner = found
         if host != request.host:
             return Adoption(other_host=host)
+        if owner not in (None, owners.ARRIVING):
+            raise owners.NotOwned(subject=f"Host {host}")
         if request.set_aside is not None:
             _store_set_aside(cell, host, request.set_aside)
         guests, failures = [], {}
@@ -45,7 +47,8 @@ def build_handlers(api: ApiContext, cell: Database) -> dict[str, Handler]:
             except (KilonovaError, msgspec.MsgspecError, ValueError) as error:
                 LOG.exception("Server %s cannot be described to host %s", uuid, host)
                 failures[uuid] = error.text if isinstance(error, KilonovaError) else f"{error}."
-        return Adoption(node, phase == takeover.FINISHED, tuple(filter(None, guests)), failures=failures)
+        is_final = phase in (takeover.SHARED, takeover.FINISHED)
+        return Adoption(node, is_final, tuple(filter(None, guests)), failures=failures)
 
     return {adopt_host.name: handle}
 

@@ -186,7 +186,7 @@ class AgentReports:
         for host, other in result.others:
             LOG.error("Agent %s reports host %s, which agent %s serves and is alive", message.agent, host, other)
         for host in set(result.refused) - {host for host, _ in result.others}:
-            LOG.error("Host %s reports a node uuid that is not the one on record; it is not taken into service", host)
+            LOG.error("Host %s is not taken into service: it is Nova's, or has another node uuid on record", host)
         names = [report.host for report in message.reports if report.host not in set(result.refused)]
         if result.new and self._directory is not None:
             self._directory.clear_cache()

@@ -47,7 +47,7 @@ class UsageAuditor:
         start, end = self._period.get_last_completed(clock.utcnow())
         with self._cell.read() as connection:
             records = {record.host: record for record in usage_audits.list_for_period(connection, start, end)}
-            hosts = usage_audits.list_hosts(connection)
+            hosts = usage_audits.list_hosts(connection, with_novas=False)
         pending = [host for host in hosts if host not in records or self._is_abandoned(records[host])]
         if not pending:
             return

@@ -33,6 +33,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
     Memory is in MiB, disks are in GiB.
     network_info: a list of vifs (`compute.servers.network.port_binding`).
     flavor: a FlavorSpec as a map.
+    owner: see `core.owners`.
     """
 
     id: int = 0
@@ -87,6 +88,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
     attachments: list[dict[str, Any]] = []
     created_at: datetime
     updated_at: datetime | None = None
+    owner: str | None = None
 
     @property
     def status(self) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
+from kilonova.core.owners import NotOwned
 from kilonova.http import database_unavailable
 from kilonova.http.error_format import ErrorResponse, build_authenticate_header
 from kilonova.http.operation import AnyRequest
@@ -39,7 +40,7 @@ def handle_domain_error(request: AnyRequest, error: KilonovaError) -> ErrorRespo
     if isinstance(error, Unavailable) and error.is_outage and status == 503:
         LOG.error("%s failed: %s", operation, error.text)
         return _format_try_again(request, error)
-    if status not in request.compiled.statuses and not isinstance(error, VersionUnsupported):
+    if status not in request.compiled.statuses and not isinstance(error, VersionUnsupported | NotOwned):
         if not isinstance(error, Unavailable):
             text = "%s returned status %s, which its Op does not declare: %s"
             LOG.error(text, operation, status, error.text, exc_info=error)

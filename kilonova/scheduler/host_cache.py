@@ -48,6 +48,7 @@ class _CellCache:
         self.newest: datetime | None = None  # latest change among the rows
         self.checked: datetime | None = None
         self.hosts: dict[str, HostRow] = {}  # by provider uuid
+        self.foreign: set[str] = set()  # the providers of Nova's hosts
         self.uuid_of: dict[str, str] = {}  # host name to provider uuid
         self.seen: dict[str, datetime] = {}  # agent to last heartbeat
         self.presumed_up: dict[str, datetime] = {}  # agent to a later time, during a broker outage
@@ -138,6 +139,7 @@ class HostCache:
             if self._snapshot is not snapshot:  # another thread has refreshed the cache in the meantime
                 snapshot = self._snapshot
                 needed = requested - snapshot.hosts.keys()
+            needed = needed.difference(*(cell.foreign for cell in self._cells.values()))
             if requested and needed <= self._unknown:
                 return snapshot
             now, self._checked = clock.monotonic(), float("-inf")
@@ -227,7 +229,8 @@ class HostCache:
         ):
             updated = cell.update(queries.list_hosts(database, uuid), tuple(cell.uuid_of))
             cell.loaded = now
-            self._warn_about_serviceless(uuid, queries.list_nodes_without_service(database))
+            serviceless, cell.foreign = queries.list_nodes_without_service(database)
+            self._warn_about_serviceless(uuid, serviceless)
         elif mark != cell.mark:
             updated = cell.update(
                 queries.list_hosts_changed_since(database, uuid, min(cell.newest, before) - OVERLAP), ()

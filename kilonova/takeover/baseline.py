@@ -19,7 +19,7 @@ from kilonova.sql.engine import Database
 
 _PAGE_SIZE: Final = 500
 _PASSWORD_PREFIX: Final = "password_"
-_WRITTEN_BY_HOSTS: Final = ("version", "updated_at", "power_state", "progress", "compute_id", "node")
+_WRITTEN_BY_HOSTS: Final = ("version", "updated_at", "power_state", "progress", "compute_id", "node", "owner")
 
 
 def _select_all(metadata: sa.MetaData, names: str) -> list[sa.Select[Any]]:

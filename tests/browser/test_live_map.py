@@ -8,6 +8,7 @@ from playwright.sync_api import Browser, expect
 
 from tests.browser.cloud import running
 from tests.browser.tabs import open_tab
+from tests.takeover.offline import execute
 
 
 def test_the_map_follows_a_reset_and_a_restart_and_groups_a_large_cloud(browser: Browser, tmp_path: Path) -> None:
@@ -16,6 +17,12 @@ def test_the_map_follows_a_reset_and_a_restart_and_groups_a_large_cloud(browser:
         expect(page.get_by_title("before: ACTIVE")).to_be_visible()
         cloud.call("POST", "lab/faults", {"fault": {"kind": "host-full", "host": "sim-0002"}})
         expect(page.locator("#host-sim-0002")).to_contain_text("100%")
+        expect(page.get_by_text("Run by")).to_have_count(0)
+        execute(
+            f"sqlite:///{cloud.state_dir}/databases/cell1.db",
+            "UPDATE services SET owner = 'nova' WHERE host = 'sim-0001'",
+        )
+        expect(page.locator(".host .note")).to_have_text(["Run by Nova", "Run by Kilonova"], timeout=30_000)
         cloud.call("POST", "lab/reset")
         expect(page.get_by_role("heading", name="2 hosts, 0 servers")).to_be_visible()
 

@@ -27,6 +27,7 @@ from kilonova.core import states as s
 from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
+from kilonova.core.owners import NotOwned
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
@@ -272,9 +273,11 @@ def get_overridden_workflows(row: Action) -> Collection[str] | None:
 def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
     """Raise an error unless the server action `row` is allowed on the server now.
 
-    Raises, in the Compute API's order of precedence: ServerSetAside, FeatureUnsupported, ServerLocked,
+    Raises, in the Compute API's order of precedence: NotOwned, ServerSetAside, FeatureUnsupported, ServerLocked,
     ServerHasNoHost, HostDown, WrongState, NeverActive, AgentTooOld.
     """
+    if server.owner:
+        raise NotOwned(subject=f"Instance {server.uuid}")
     set_aside.check(api, row.name, server, ctx)
     for feature in row.refuses:
         if feature.used_by(api, server):

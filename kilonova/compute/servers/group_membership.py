@@ -43,7 +43,14 @@ def join(
     connection: Connection, read_limits: Callable[[Connection], Limits], group: str, user_id: str, servers: list[str]
 ) -> None:
     """Add a user's servers to a group, in the transaction that creates them. Raises GroupOverQuota."""
-    limit = read_limits(connection)["server_group_members"]
-    if limit >= 0 and server_groups.count_members(connection, group, user_id) + len(servers) > limit:
-        raise GroupOverQuota(limit=limit)
+    check_quota(connection, read_limits, group, user_id, len(servers))
     server_groups.add(connection, group, servers)
+
+
+def check_quota(
+    connection: Connection, read_limits: Callable[[Connection], Limits], group: str, user_id: str, count: int
+) -> None:
+    """Raise GroupOverQuota unless a user may add so many servers to a group."""
+    limit = read_limits(connection)["server_group_members"]
+    if limit >= 0 and server_groups.count_members(connection, group, user_id) + count > limit:
+        raise GroupOverQuota(limit=limit)

@@ -63,6 +63,7 @@ def _list_unused_rules(api: ApiContext, share: str, users: Collection[ServerShar
         and rule["state"] not in share_access.DENYING_STATES
     ]
     # A migration records the destination's rule only when it switches hosts.
+    servers |= {row.instance_uuid for row in _list_users(api, share)} if unused else set()  # also those of Nova
     if not unused or find_idle_servers(api, servers).keys() != servers:
         return []
     needed = {row.access_to for row in _list_users(api, share)}

@@ -53,7 +53,11 @@ def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
             text = f"The build {workflow} of server {server} is still held; it goes on, unless it is in the wrong cell"
             yield Finding(f"held {server}", text, partial(_end_hold, api, cell_uuid, workflow, server), 0)
     for server in old:
-        if server not in booting:
+        if (
+            server not in booting
+            and (request := build_requests.get(api.cells.api, server))
+            and not request.server.owner
+        ):
             text = f"No workflow attends to the request for server {server}; it goes to cell0"
             yield Finding(f"lost {server}", text, partial(_put_into_cell0, api, server), 0)
 

@@ -41,6 +41,7 @@ services = sa.Table(
     *timestamps(),
     sa.Column("kilonova_release", sa.String(64)),  # of a conductor or scheduler; hosts report theirs in `stats`
     sa.Column("fault", sa.String(32)),  # of `core.host_faults`, as the host's agent has last reported it
+    sa.Column("owner", sa.String(16)),  # of `core.owners`
     sa.UniqueConstraint("host", "binary", "deleted", name="services_host_binary"),
 )
 

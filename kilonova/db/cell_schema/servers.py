@@ -74,6 +74,7 @@ instances = sa.Table(
     sa.Column("security_groups", Json, nullable=False),  # requested names or ids, until the ports have them
     sa.Column("attachments", Json, nullable=False),  # [{id, delete_on_termination}] copied from block_device_mapping
     *timestamps(),
+    sa.Column("owner", sa.String(16)),  # of `core.owners`
 )
 """The table of servers. Its indexes are defined in `server_indexes`."""
 

@@ -1,6 +1,6 @@
 """Queries that archive the rows of a cell's deleted servers, and purge the archive.
 
-A server is not archived while it has an unfinished workflow or a share mapping.
+A server is not archived while it has an unfinished workflow or a share mapping, or while Nova owns it.
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ _SHARED = sa.exists().where(cell_schema.share_mapping.c.instance_uuid == _I.uuid
 _DELETED = (
     sa.select(_I.uuid)
     .where(_I.deleted == sa.true(), _I.updated_at < sa.bindparam("b_before"), sa.not_(_BUSY), sa.not_(_SHARED))
+    .where(_I.owner.is_(None))
     .order_by(_I.updated_at)
     .limit(sa.bindparam("b_limit", type_=sa.Integer))
 )

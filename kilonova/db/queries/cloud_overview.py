@@ -22,6 +22,7 @@ _HOSTS = sa.select(
     _N.vcpus_used, _N.vcpus * _N.cpu_allocation_ratio,
     _N.memory_mb_used, _N.memory_mb * _N.ram_allocation_ratio,
     _N.local_gb_used, _N.local_gb * _N.disk_allocation_ratio,
+    _S.owner,
 ).select_from(WITH_SERVICES)  # fmt: skip
 _SERVERS = (
     sa.select(_I.host, _I.uuid, _I.display_name, _I.vm_state, _I.task_state)
@@ -71,6 +72,7 @@ class HostRow(NamedTuple):
     memory_mb: float
     disk_gb_used: int
     disk_gb: float
+    owner: str | None = None
 
 
 class ServiceRow(NamedTuple):

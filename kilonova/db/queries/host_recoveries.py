@@ -74,7 +74,7 @@ _WITH_AGENT = services.join(agents, agents.c.id == services.c.agent)
 _HEARTBEATS = (
     sa.select(services.c.host, agents.c.last_seen_up, agents.c.epoch, AGENT_UP_AT, compute_nodes.c.host_ip)
     .select_from(_WITH_AGENT.outerjoin(compute_nodes, compute_nodes.c.host == services.c.host))
-    .where(*_IS_COMPUTE)
+    .where(*_IS_COMPUTE, services.c.owner.is_(None))
     .order_by(services.c.id)
 )
 _AGENT_OF_HOST = sa.select(services.c.agent).where(services.c.host == sa.bindparam("b_host"), *_IS_COMPUTE)

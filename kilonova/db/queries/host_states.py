@@ -96,6 +96,7 @@ _SERVICE = services.c
 _node_changed = sa.func.coalesce(_NODE.updated_at, _NODE.created_at)
 _service_changed = sa.func.coalesce(_SERVICE.updated_at, _SERVICE.created_at)
 _changed_at = sa.case((_node_changed >= _service_changed, _node_changed), else_=_service_changed)
+_is_own_service = sa.and_(_SERVICE.binary == "nova-compute", _SERVICE.deleted == sa.false(), _SERVICE.owner.is_(None))
 _hosts = (
     sa.select(
         _NODE.uuid,
@@ -133,23 +134,15 @@ _hosts = (
         _NODE.numa_topology,
         _NODE.pci_stats,
     )
-    .select_from(
-        compute_nodes.join(
-            services,
-            sa.and_(_SERVICE.host == _NODE.host, _SERVICE.binary == "nova-compute", _SERVICE.deleted == sa.false()),
-        )
-    )
+    .select_from(compute_nodes.join(services, sa.and_(_SERVICE.host == _NODE.host, _is_own_service)))
     .order_by(_NODE.id)
 )
 _hosts_since = _hosts.where(_changed_at >= sa.bindparam("since"))
 _hosts_named = _hosts.where(_NODE.host.in_(sa.bindparam("hosts", expanding=True)))
+_has_other_owner = sa.exists().where(_SERVICE.host == _NODE.host, _SERVICE.owner.is_not(None))
 _without_service = (
-    sa.select(_NODE.host, _NODE.hypervisor_hostname)
-    .where(
-        ~sa.exists().where(
-            _SERVICE.host == _NODE.host, _SERVICE.binary == "nova-compute", _SERVICE.deleted == sa.false()
-        )
-    )
+    sa.select(_NODE.host, _NODE.hypervisor_hostname, _NODE.uuid, _has_other_owner)
+    .where(~sa.exists().where(_SERVICE.host == _NODE.host, _is_own_service))
     .order_by(_NODE.id)
 )
 _hosts_of_agents = _hosts.where(_SERVICE.agent.in_(sa.bindparam("agents", expanding=True)))
@@ -166,7 +159,7 @@ def _build_change_columns(table: sa.Table, *where: sa.ColumnElement[bool]) -> li
 
 _host_mark = sa.select(
     *_build_change_columns(compute_nodes),
-    *_build_change_columns(services, _SERVICE.binary == "nova-compute", _SERVICE.deleted == sa.false()),
+    *_build_change_columns(services, _is_own_service),
 )
 _latest_host = sa.select(aggregate_hosts).order_by(aggregate_hosts.c.id.desc()).limit(1).subquery()
 _aggregate_mark = sa.select(
@@ -242,10 +235,14 @@ def _list_in_chunks(
         ]
 
 
-def list_nodes_without_service(cell: Database) -> list[tuple[str, str]]:
-    """Return the hypervisors without a compute service, as (host, node). All other queries omit them."""
+def list_nodes_without_service(cell: Database) -> tuple[list[tuple[str, str]], set[str]]:
+    """Return the hypervisors that all other queries omit.
+
+    These are those without a compute service, as (host, node), and the UUIDs of those with another owner.
+    """
     with cell.read() as connection:
-        return [(host, node) for host, node in connection.execute(_without_service)]
+        rows = connection.execute(_without_service).all()
+    return [(host, node) for host, node, _, other in rows if not other], {uuid for _, _, uuid, other in rows if other}
 
 
 def get_agent_activity(cell: Database) -> AgentActivity:

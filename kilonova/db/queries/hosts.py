@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.core import clock, ids, json, liveness, releases
+from kilonova.core import clock, ids, json, liveness, owners, releases
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict
 from kilonova.db.api_schema import host_mappings
@@ -57,8 +57,8 @@ class RegistrationResult:
     """The result of registering a compute agent's hosts, as lists of host names.
 
     others: (host, agent) pairs for hosts that another live agent already serves.
-    refused: the hosts that were not registered: those in `others`, and those whose name or node uuid conflicts with an
-        existing compute node.
+    refused: the hosts that were not registered: those in `others`, those of Nova, and those whose name or node uuid
+        conflicts with an existing compute node.
     """
 
     new: tuple[str, ...]
@@ -188,6 +188,7 @@ _SERVICES_OF = (
         services.c.version,
         services.c.disabled,
         services.c.forced_down,
+        services.c.owner,
         AGENT_UP_AT.label("up_at"),
     )
     .select_from(services.outerjoin(agents, agents.c.id == services.c.agent))
@@ -266,6 +267,7 @@ def _register(
     refused, existing = _check_identities(connection, nodes)
     others = {host: str(row.agent) for host, row in known.items() if _belongs_to_other(row, agent, now, down_time)}
     refused |= others.keys()
+    refused |= {host for host, row in known.items() if row.owner not in (None, owners.ARRIVING) and row.agent != agent}
     accepted = [{"metrics": "[]", **node} for node in nodes if node["host"] not in refused]
     added = _write_services(connection, agent, version, accepted, known, enable)
     inserts = [node for node in accepted if node["host"] not in existing]
@@ -297,14 +299,14 @@ def _check_identities(connection: Connection, nodes: Sequence[Mapping[str, Any]]
     uuid.
     """
     reported = {node["host"]: node["uuid"] for node in nodes}
-    owners = {uuid: host for host, uuid in reported.items()}
+    hosts = {uuid: host for host, uuid in reported.items()}
     existing = {}
     refused = set()
-    for row in connection.execute(_NODES_OF, {"hosts": list(reported), "uuids": list(owners)}):
+    for row in connection.execute(_NODES_OF, {"hosts": list(reported), "uuids": list(hosts)}):
         if reported.get(row.host) == row.uuid:
             existing[row.host] = row.uuid
         else:
-            refused.add(row.host if row.host in reported else owners[row.uuid])
+            refused.add(row.host if row.host in reported else hosts[row.uuid])
     return refused, set(existing)
 
 

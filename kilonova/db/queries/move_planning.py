@@ -17,7 +17,7 @@ from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
 _PAGE: Final = 200
-_HOSTED = (I.host.is_not(None), I.deleted == sa.false(), I.hidden == sa.false())
+_HOSTED = (I.host.is_not(None), I.deleted == sa.false(), I.hidden == sa.false(), I.owner.is_(None))
 _SERVERS = sa.select(*COLUMNS).where(*_HOSTED, I.id > sa.bindparam("b_after")).order_by(I.id).limit(_PAGE)
 _USAGE = sa.select(I.host, sa.func.sum(I.memory_mb), sa.func.sum(I.vcpus)).where(*_HOSTED).group_by(I.host)
 _WITH_SHARES = sa.select(share_mapping.c.instance_uuid).distinct()

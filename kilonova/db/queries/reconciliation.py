@@ -1,7 +1,7 @@
 """Read-only queries for the reconcilers: servers, workflows and build requests that may be stuck or orphaned.
 
-A server is idle here if it has no task_state and no unfinished workflow, and its guest is not set aside. The
-reconcilers decide on repairs.
+A server is idle here if it has no task_state and no unfinished workflow, its guest is not set aside, and Kilonova
+owns it. The reconcilers decide on repairs.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ _I, _W = cell_schema.instances.c, cell_schema.workflows.c
 _HAS_WORKFLOW = sa.exists().where(_W.subject == _I.uuid, _W.state.in_((*LIVE, HELD)))
 _G = cell_schema.set_aside_guests.c
 _IS_SET_ASIDE = sa.exists().where(_G.guest_uuid == _I.uuid, sa.or_(_G.host == _I.host, _I.deleted == sa.true()))
-_IS_ATTENDED = sa.or_(_HAS_WORKFLOW, _IS_SET_ASIDE)
+_IS_OURS = _I.owner.is_(None)
+_IS_ATTENDED = sa.or_(_HAS_WORKFLOW, _IS_SET_ASIDE, ~_IS_OURS)
 _SERVER_STATES = sa.select(
     _I.uuid, _I.host, _I.deleted, _I.vm_state, _IS_ATTENDED.label("attended"), _I.deleted_at
 ).where(_I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
@@ -33,6 +34,7 @@ _IDLE = (
     sa.func.coalesce(_I.task_state, "") == "",
     sa.not_(_HAS_WORKFLOW),
     sa.not_(_IS_SET_ASIDE),
+    _IS_OURS,
 )
 _IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.compute_id)
 _ON_HOSTS = sa.select(*_IDLE_COLUMNS).where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), *_IDLE)
@@ -65,6 +67,7 @@ _STUCK = (
         _I.id.in_(_UNFINISHED),
         sa.func.coalesce(_I.updated_at, _I.created_at) < sa.bindparam("b_before"),
         sa.not_(_HAS_WORKFLOW),
+        _IS_OURS,
     )
     .limit(_CHUNK)
 )
@@ -76,7 +79,7 @@ _RECLAIMABLE = (
 )
 _SHELVED = sa.select(_I.uuid).where(_I.vm_state == "shelved", *_IDLE).order_by(_I.updated_at).limit(_CHUNK)
 _SOFT_REBOOT = ("rebooting", "reboot_pending", "reboot_started")
-_LATE = sa.select(_I.uuid).where(_I.deleted == sa.false()).limit(_CHUNK)
+_LATE = sa.select(_I.uuid).where(_I.deleted == sa.false(), _IS_OURS).limit(_CHUNK)
 _BUILDING = _LATE.where(_I.vm_state == "building", _I.created_at < sa.bindparam("b_before"))
 _REBOOTING = _LATE.where(_I.task_state.in_(_SOFT_REBOOT), _I.updated_at < sa.bindparam("b_before"))
 _RESCUED = _LATE.where(_I.vm_state == "rescued", _I.task_state.is_(None), _I.launched_at < sa.bindparam("b_before"))
@@ -96,13 +99,13 @@ _LAST_MIGRATION = (
     .order_by(_M.id.desc())
     .limit(1)
 )
+_N, _S = cell_schema.compute_nodes.c, cell_schema.services.c
 _NODES = (
-    sa.select(cell_schema.compute_nodes.c.id, cell_schema.compute_nodes.c.uuid, cell_schema.compute_nodes.c.host)
-    .where(cell_schema.compute_nodes.c.id > sa.bindparam("b_after"))
-    .order_by(cell_schema.compute_nodes.c.id)
+    sa.select(_N.id, _N.uuid, _N.host)
+    .where(_N.id > sa.bindparam("b_after"), ~sa.exists().where(_S.host == _N.host, _S.owner.is_not(None)))
+    .order_by(_N.id)
     .limit(_CHUNK)
 )
-_S = cell_schema.services.c
 _AGENTS = sa.select(cell_schema.agents.c.id, cell_schema.agents.c.epoch, cell_schema.agents.c.last_seen_up)
 _HOSTS = sa.select(_S.host).where(_S.agent == sa.bindparam("b_agent"), _S.deleted == sa.false()).order_by(_S.host)
 _R, _A = api_schema.build_requests.c, api_schema.workflows.c
@@ -120,7 +123,7 @@ _BOOTS = sa.select(_A.params).where(_A.name == "boot", _A.state.in_((*LIVE, HELD
 
 
 class ServerStateRow(NamedTuple):
-    """The state of a server in its cell. attended: it has an unfinished workflow, or its guest is set aside."""
+    """The state of a server in its cell. attended: it has an unfinished workflow, is set aside, or is Nova's."""
 
     uuid: str
     host: str | None
@@ -290,7 +293,7 @@ def was_live_migrated_to(connection: Connection, uuid: str, host: str) -> bool:
 
 
 def list_node_page(connection: Connection, after: int) -> list[Node]:
-    """Return the next page of compute nodes with an id above `after`."""
+    """Return the next page of Kilonova's compute nodes with an id above `after`."""
     return [Node(*row) for row in connection.execute(_NODES, {"b_after": after})]
 
 

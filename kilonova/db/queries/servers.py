@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.errors import TryAgain
+from kilonova.core.owners import NotOwned
 from kilonova.core.server import Fault, Server, ServerExtra
 from kilonova.core.states import CHANGING_CELL
 from kilonova.db.cell_schema import instance_extra, instance_faults, instances, tags
@@ -25,7 +26,7 @@ COLUMNS = tuple(instances.c[name] for name in FIELDS)
 
 _BY_UUID = sa.select(*COLUMNS).where(sa.and_(I.uuid == sa.bindparam("b_uuid"), I.deleted == sa.false()))
 _BY_UUID_DELETED = sa.select(*COLUMNS).where(I.uuid == sa.bindparam("b_uuid"))
-_LOCK = sa.select(I.task_state).where(I.uuid == sa.bindparam("b_uuid")).with_for_update()
+_LOCK = sa.select(I.task_state, I.owner).where(I.uuid == sa.bindparam("b_uuid")).with_for_update()
 _BY_UUID_LOCKED = _BY_UUID_DELETED.with_for_update()
 _BY_UUIDS = sa.select(*COLUMNS).where(I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 _ON_HOST = sa.select(*COLUMNS).where(sa.and_(I.host == sa.bindparam("b_host"), I.deleted == sa.false()))
@@ -129,7 +130,7 @@ def _build_update(
     versioned: bool,
     hosted: bool,
 ) -> sa.Update:
-    conditions: list[Any] = [I.uuid == sa.bindparam("b_uuid"), I.deleted == sa.false()]
+    conditions: list[Any] = [I.uuid == sa.bindparam("b_uuid"), I.deleted == sa.false(), I.owner.is_(None)]
     if states is not None:
         conditions.append(I.vm_state.in_(states))
     if tasks is not None:
@@ -167,7 +168,7 @@ def update(
     """Update columns of a server if it is in an expected state (compare-and-swap).
 
     Returns False if the server is in another state, deleted or missing. Raises ChangingCell while the server moves to
-    another cell.
+    another cell, and NotOwned.
 
     The conditions, each skipped if None: tasks, states: allowed values of task_state and vm_state.
     not_tasks: forbidden task states.
@@ -321,6 +322,8 @@ def _check_not_frozen(connection: Connection, uuid: str) -> None:
     row = connection.execute(_LOCK, {"b_uuid": uuid}).first()
     if row is not None and row.task_state == CHANGING_CELL:
         raise ChangingCell(server=uuid)
+    if row is not None and row.owner:
+        raise NotOwned(subject=f"Instance {uuid}")
 
 
 def read_tags_for_update(connection: Connection, uuid: str) -> list[str]:

@@ -35,6 +35,7 @@ class Service:
     up_at: the same, or a later time at which it was presumed up during a broker outage.
     updated_at: the last heartbeat or change.
     fault: the one of `core.host_faults` that its agent has last reported, if any.
+    owner: see `core.owners`.
     """
 
     id: int
@@ -53,6 +54,7 @@ class Service:
     created_at: datetime
     updated_at: datetime | None
     fault: str | None = None
+    owner: str | None = None
 
     def is_up(self, now: datetime, down_time: float) -> bool:
         """Return whether the service is up. down_time: heartbeat timeout in seconds."""
@@ -78,6 +80,7 @@ _SELECT = (
         services.c.created_at,
         services.c.updated_at,
         services.c.fault,
+        services.c.owner,
     )
     .select_from(services.outerjoin(agents, agents.c.id == services.c.agent))
     .where(services.c.deleted.is_(False))

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.db.api_schema import host_mappings, takeover
-from kilonova.db.cell_schema import compute_nodes, set_aside_guests
+from kilonova.db.cell_schema import compute_nodes, services, set_aside_guests
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -17,6 +17,8 @@ COPYING: Final = "copying"
 """Nova runs the cloud. The APIs serve the copy read-only, and the other services wait to start."""
 SWITCHED: Final = "switched"
 """Kilonova runs the cloud. Agents adopt their hosts, and reconcilers only report."""
+SHARED: Final = "shared"
+"""Each host is Nova's or Kilonova's, and Kilonova's API is in front of both."""
 FINISHED: Final = "finished"
 EXPORTED: Final = "exported"
 """The cloud was given back to Nova. No service starts, because it would act on outdated data."""
@@ -25,7 +27,8 @@ _READ = sa.select(takeover.c.phase)
 _DELETE = takeover.delete()
 _INSERT = takeover.insert()
 _ANY_HOST = sa.select(host_mappings.c.host).limit(1)
-_NODE = sa.select(compute_nodes.c.host, compute_nodes.c.hypervisor_hostname).where(
+_OWNER = sa.select(sa.func.max(services.c.owner)).where(services.c.host == compute_nodes.c.host).scalar_subquery()
+_NODE = sa.select(compute_nodes.c.host, compute_nodes.c.hypervisor_hostname, _OWNER.label("owner")).where(
     compute_nodes.c.uuid == sa.bindparam("b_uuid")
 )
 _G = set_aside_guests.c
@@ -40,7 +43,10 @@ class OnlyCopy(Unavailable):
     """The databases are a copy of Nova's, and the switch has not been made."""
 
     code = "only_copy"
-    message = "The databases are a read-only copy of Nova's until `kilonova import nova --final` has succeeded."
+    message = (
+        "The databases are a read-only copy of Nova's until `kilonova import nova --final` has succeeded, or"
+        " `kilonova handover start`."
+    )
 
 
 class GivenBack(Conflict):
@@ -71,11 +77,11 @@ def set_phase(connection: Connection, phase: str) -> None:
     connection.execute(_INSERT, {"id": 1, "phase": phase})
 
 
-def find_node(cell: Database, uuid: str) -> tuple[str, str] | None:
-    """Return the host and the name of a compute node, if the cell has it."""
+def find_node(cell: Database, uuid: str) -> tuple[str, str, str | None] | None:
+    """Return the host, the name and the owner of a compute node, if the cell has it."""
     with cell.read() as connection:
         row = connection.execute(_NODE, {"b_uuid": uuid}).first()
-    return (row.host, row.hypervisor_hostname) if row else None
+    return (row.host, row.hypervisor_hostname, row.owner) if row else None
 
 
 def is_unused(api: Database) -> bool:
@@ -84,11 +90,16 @@ def is_unused(api: Database) -> bool:
         return connection.execute(_ANY_HOST).first() is None and connection.execute(_READ).first() is None
 
 
-def is_copy(api: Database) -> bool:
-    """Return whether the databases are a read-only copy. Raises GivenBack."""
+def get_usable_phase(api: Database) -> str | None:
+    """Return the phase. Raises GivenBack."""
     if (phase := get_phase(api)) == EXPORTED:
         raise GivenBack
-    return phase == COPYING
+    return phase
+
+
+def is_copy(api: Database) -> bool:
+    """Return whether the databases are a read-only copy. Raises GivenBack."""
+    return get_usable_phase(api) == COPYING
 
 
 def require_not_copy(api: Database) -> None:

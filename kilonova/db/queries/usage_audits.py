@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.core import clock
+from kilonova.core import clock, owners
 from kilonova.core.server import Server
 from kilonova.db.cell_schema import instances, services, usage_audits
 from kilonova.db.queries.servers import COLUMNS, from_row
@@ -51,6 +51,7 @@ _HOSTS = (
     .where(services.c.binary == _COMPUTE, services.c.deleted == sa.false())
     .order_by(services.c.host)
 )
+_OWN_HOSTS = _HOSTS.where(sa.func.coalesce(services.c.owner, "") != owners.NOVA)
 _UPDATE = (
     sa.update(usage_audits)
     .where(*_OF_HOST, sa.bindparam("b_touched", type_=_A.created_at.type) == _LAST_TOUCHED, _A.state == RUNNING)
@@ -78,9 +79,9 @@ def list_for_period(connection: Connection, start: datetime, end: datetime) -> l
     return [UsageAudit(*row) for row in connection.execute(_SELECT, {"b_start": start, "b_end": end})]
 
 
-def list_hosts(connection: Connection) -> list[str]:
-    """Return the hosts that have a compute service."""
-    return [str(host) for host in connection.execute(_HOSTS).scalars()]
+def list_hosts(connection: Connection, *, with_novas: bool = True) -> list[str]:
+    """Return the hosts that have a compute service. with_novas: also those that Nova owns."""
+    return [str(host) for host in connection.execute(_HOSTS if with_novas else _OWN_HOSTS).scalars()]
 
 
 def begin(database: Database, host: str, start: datetime, end: datetime) -> UsageAudit | None:

@@ -14,6 +14,7 @@ from kilonova.cells.cell_urls import find_configured_cell
 from kilonova.conf.database_urls import build_opener
 from kilonova.core import liveness
 from kilonova.core.data_classes import dataclass
+from kilonova.core.owners import NOVA
 from kilonova.db.queries import api_transport_url, hosts, services, takeover
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor import databases
@@ -93,6 +94,8 @@ def _check_agents(conf: Any, api: Database, cell: Database, info: RegionInfo) ->
         compute_services = services.list_services(connection, binary=hosts.COMPUTE)
     if not compute_services:
         raise CheckFailed("No agent has reported a host.")
+    if not (compute_services := [service for service in compute_services if service.owner != NOVA]):
+        return "All hosts are Nova's"
     enabled = [service for service in compute_services if not (service.disabled or service.forced_down)]
     if not enabled:
         raise CheckFailed("All hosts are disabled or forced down.", "openstack compute service set --enable --up")

@@ -10,6 +10,11 @@ export const RESOURCES = [
   { key: "memory_mb", label: "RAM", format: memory },
   { key: "disk_gb", label: "Disk", format: (amount) => memory(amount * 1024) },
 ];
+// Hosts have an owner while the cloud is shared with Nova.
+const OWNERS = {
+  nova: "Run by Nova", kilonova: "Run by Kilonova",
+  arriving: "Being handed to Kilonova", leaving: "Being handed back to Nova",
+};
 const FATE_TONES = {
   winner: "good", alternate: "accent", passed: "accent", fallen: "bad", absent: "muted",
   source: "accent", destination: "good", blocked: "warn",
@@ -54,6 +59,7 @@ const HostContents = ({ host, onOpen }) => html`
     </button>
     ${meters(host)}
     <${Squares} servers=${host.servers} total=${host.server_count} hostState=${host.state} />
+    ${host.owner && html`<small class="note">${OWNERS[host.owner]}</small>`}
     ${host.note && html`<small class="note muted">${host.note}</small>`}
   </div>`;
 
@@ -88,6 +94,7 @@ export function HostFacts({ host, children }) {
     <dl>
       <dt>Zone</dt><dd>${host.zone}</dd>
       <dt>State</dt><dd>${host.state === "up" ? "up" : stateBadge(host)}</dd>
+      ${host.owner && html`<dt>Owner</dt><dd>${OWNERS[host.owner]}</dd>`}
       ${reason && html`<dt>Disabled</dt><dd>${reason}</dd>`}
       ${children}
       ${RESOURCES.map(resource)}
