@@ -103,7 +103,7 @@ def give_back(run, kilonova, new_nova):
 @pytest.mark.parametrize(("seed", "names"), list(list_cases()))
 def test_an_old_cloud_is_imported_compared_used_and_given_back(seed, names, deployments, monkeypatch, request):
     monkeypatch.setattr("kilonova.takeover.activity._MARGIN", -0.8)
-    monkeypatch.setattr("kilonova.bus.host_reports.list_with_nova_compute", lambda *_: [])  # all seeds share one Nova
+    monkeypatch.setattr("kilonova.bus.nova_queues.list_listening", lambda *_: [])  # all seeds share one Nova
     nova, kilonova, new_nova, users = deployments
     request.addfinalizer(kilonova.stop)
     kilonova.reset()

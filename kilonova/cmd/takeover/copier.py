@@ -16,7 +16,7 @@ from kilonova.cells.cell_urls import ConfiguredUrls
 from kilonova.cmd.support import nova_options
 from kilonova.cmd.support.progress import ProgressPrinter
 from kilonova.cmd.support.service_process import BadConfiguration
-from kilonova.cmd.takeover import deployments, host_brokers
+from kilonova.cmd.takeover import deployments
 from kilonova.compute import settings
 from kilonova.conf import database_urls
 from kilonova.core.data_classes import dataclass
@@ -32,6 +32,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.migrate import DatabaseOfOpenStack
 from kilonova.takeover import next_step, obstacle_kinds, source, target
 from kilonova.takeover.activity import ActivityWatch
+from kilonova.takeover.brokers import Brokers
 from kilonova.takeover.importing import cell_creation, importer, last_pass
 from kilonova.takeover.importing.neighbours import Neighbours
 from kilonova.takeover.problems import Obstacle, Report
@@ -132,7 +133,7 @@ class Copier:
         """Run the last pass, and switch unless something stands in the way."""
         with source.open_source(urls := self.urls) as opened:
             watched = [urls.api, *(cell.url for cell in opened.cells)]
-            brokers, warnings = host_brokers.Brokers(self.nova, self.ours, None, use_mappings=True), list[str]()
+            brokers, warnings = Brokers(self.nova, self.ours, None, use_mappings=True), list[str]()
             running = sorted({host for cell in opened.cells for host in brokers.list_running(warnings, cell)})
         watch = ActivityWatch("Nova", watched, self.nova.report_interval)
 
@@ -150,7 +151,7 @@ class Copier:
     def _build_options(
         self, neighbours: Neighbours, copy: importer.Target | None, warnings: list[str]
     ) -> importer.PassOptions:
-        brokers = host_brokers.Brokers(self.nova, self.ours, copy, self.urls.use_mappings or bool(copy))
+        brokers = Brokers(self.nova, self.ours, copy, self.urls.use_mappings or bool(copy))
         ours = settings.from_conf(self.ours)
         return importer.PassOptions(
             neighbours,

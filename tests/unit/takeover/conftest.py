@@ -58,4 +58,4 @@ def short_watch(monkeypatch):
 @pytest.fixture(autouse=True)
 def _nova_without_a_broker(request, monkeypatch):
     if not request.node.get_closest_marker("rabbitmq"):
-        monkeypatch.setattr("kilonova.cmd.takeover.host_brokers.Brokers.list_running", lambda *_: ())
+        monkeypatch.setattr("kilonova.takeover.brokers.Brokers.list_running", lambda *_: ())

@@ -5,8 +5,9 @@ from datetime import timedelta
 import msgspec
 import pytest
 
-from kilonova.cmd.takeover import deployments, host_brokers
+from kilonova.cmd.takeover import deployments
 from kilonova.core import clock
+from kilonova.takeover.brokers import Brokers
 from kilonova.takeover.importing import repairs
 from kilonova.virt.libvirt.network.settings import OsVifSettings
 from kilonova.virt.libvirt.nova.guest_facts import GuestFacts
@@ -47,7 +48,7 @@ def host(nova):
 @pytest.fixture
 def broker(monkeypatch):
     reports = []
-    monkeypatch.setattr(host_brokers.Brokers, "fetch", lambda *_: reports)
+    monkeypatch.setattr(Brokers, "fetch", lambda *_: reports)
     return reports
 
 

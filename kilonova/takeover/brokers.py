@@ -1,4 +1,4 @@
-"""Reads what the brokers that a host's file may name know of it: its report, and whether its nova-compute runs."""
+"""The brokers that a host's file may name, which have its report and the queue of its nova-compute."""
 
 from __future__ import annotations
 
@@ -37,14 +37,21 @@ class Brokers:
 
                 yield from host_reports.read(conf, url, hosts).values()
 
-    def list_running(self, warnings: list[str], cell: NovaCell) -> Iterator[str]:
-        """Yield the hosts of a cell whose nova-compute runs. Without a conductor, it writes no heartbeat."""
-        hosts = sorted({row["host"] for row in cell.database.read("services", "binary", [COMPUTE])} - {None})
+    def list_running(self, warnings: list[str], cell: NovaCell, hosts: Sequence[str] = ()) -> Iterator[str]:
+        """Yield those hosts, or all of a cell, whose nova-compute runs. Without a conductor, it writes no heartbeat."""
+        hosts = hosts or sorted({row["host"] for row in cell.database.read("services", "binary", [COMPUTE])} - {None})
         for conf, url in self._list_distinct(cell) if hosts else ():
             with _warning(warnings, "It cannot be checked whether a nova-compute runs"):
-                from kilonova.bus import host_reports
+                from kilonova.bus import nova_queues
 
-                yield from host_reports.list_with_nova_compute(conf, url, hosts)
+                yield from nova_queues.list_listening(conf, url, hosts)
+
+    def purge(self, cell: NovaCell, host: str) -> None:
+        """Delete the messages for a host's nova-compute. Raises BrokerUnreachable and ConfigError."""
+        from kilonova.bus import nova_queues
+
+        for conf, url in self._list_distinct(cell):
+            nova_queues.purge(conf, url, host)
 
     def _list_distinct(self, cell: NovaCell) -> Iterable[tuple[Any, str]]:
         return {parse_location(url): (conf, url) for conf, url in self._list(cell) if url}.values()
