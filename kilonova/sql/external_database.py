@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from typing import Any
 from urllib.parse import quote
 
 import sqlalchemy as sa
@@ -39,6 +40,27 @@ def open_snapshot(address: str) -> Iterator[Connection]:
         yield connection
 
 
+class SnapshotPool:
+    """Connections for many short read-only transactions. Thread-safe. Raises DatabaseUrlInvalid."""
+
+    def __init__(self, address: str) -> None:
+        self._stack = ExitStack()
+        url = parse(_DRIVER.sub(r"\1:", address))
+        self.engine = self._stack.enter_context(watch_engine(_create_engine(url, pooled=True)))
+
+    @contextmanager
+    def open(self) -> Iterator[Connection]:
+        """Yield a connection as `open_snapshot` does. Only the errors of connecting are converted."""
+        with translate_errors(self.engine.url):
+            connection = self.engine.connect()
+        with connection:
+            yield connection
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._stack.close()
+
+
 @contextmanager
 def open_for_writing(address: str) -> Iterator[Connection]:
     """Yield a connection whose transaction is rolled back unless the caller commits it. Raises as `open_snapshot`."""
@@ -58,13 +80,12 @@ def translate_errors(url: URL) -> Iterator[None]:
         raise kind(database=mask_password(url), reason=format_error(error)) from error
 
 
-def _create_engine(url: URL) -> sa.Engine:
+def _create_engine(url: URL, *, pooled: bool = False) -> sa.Engine:
     if url.get_backend_name() == "sqlite":
         return _create_sqlite_engine(url)
     options = {"postgresql_readonly": True} if url.get_backend_name() == "postgresql" else {}
-    return create_engine(
-        url, poolclass=NullPool, isolation_level="REPEATABLE READ", execution_options=options, **JSON_CODEC
-    )
+    pool: dict[str, Any] = {"pool_pre_ping": True, "max_overflow": -1} if pooled else {"poolclass": NullPool}
+    return create_engine(url, isolation_level="REPEATABLE READ", execution_options=options, **pool, **JSON_CODEC)
 
 
 def _create_sqlite_engine(url: URL) -> sa.Engine:

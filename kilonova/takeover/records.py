@@ -47,6 +47,8 @@ ORPHANS: Final = "orphans"
 """In the API database: the obstacles for rows without a server, as the latest pass has found them."""
 LAST_REPORT: Final = "last report"
 """In the API database: what the latest pass has found, and the words of its command."""
+LOCK: Final = "lock"
+"""In a cell that is shared with Nova: its row is locked to change the copy or an owner."""
 
 _READ = sa.select(facts.c.value).where(facts.c.name == sa.bindparam("b_name"))
 _READ_MANY = sa.select(facts.c.value).where(facts.c.name.startswith(sa.bindparam("b_name")))

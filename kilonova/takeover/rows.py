@@ -79,9 +79,12 @@ def fit(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
 
 def fit_without_id(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:
     """Return a row as `fit` does, whose id the database generates."""
-    fitted = fit(table, row, id=0, **values)
-    del fitted["id"]
-    return fitted
+    return without_id(fit(table, row, id=0, **values))
+
+
+def without_id(row: Mapping[str, Any]) -> Row:
+    """Return a row whose id the database generates."""
+    return {name: value for name, value in row.items() if name != "id"}
 
 
 def fit_history(table: sa.Table, row: Mapping[str, Any], **values: Any) -> Row:

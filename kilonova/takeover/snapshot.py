@@ -11,8 +11,9 @@ import sqlalchemy as sa
 
 from kilonova.core.data_classes import dataclass
 from kilonova.sql import external_database
+from kilonova.sql.engine import Database
 from kilonova.sql.urls import mask_password
-from kilonova.takeover import known_tables, releases
+from kilonova.takeover import known_tables, records, releases
 from kilonova.takeover.problems import REPAIR, TakeoverRefused
 from kilonova.takeover.rows import Row
 
@@ -76,6 +77,19 @@ def open_nova(url: str, *, is_api: bool) -> Iterator[Snapshot]:
     """Open a database of Nova. Raises TakeoverRefused for an unsupported release, and the errors of `open_snapshot`."""
     with external_database.open_snapshot(url) as connection:
         yield describe_nova(connection, is_api=is_api, describe=describe_columns)
+
+
+@contextmanager
+def open_own(database: Database, metadata: sa.MetaData) -> Iterator[Snapshot]:
+    """Open a database of Kilonova, with the tables of an import if it has them. Raises as `open_snapshot`."""
+    with external_database.open_snapshot(get_url(database)) as connection:
+        kept = {table.name: table for table in (records.servers, records.facts) if records.exist(connection)}
+        yield Snapshot(connection, {**metadata.tables, **kept})
+
+
+def get_url(database: Database) -> str:
+    """Return the URL of a database of Kilonova, with its password."""
+    return database.url.render_as_string(hide_password=False)
 
 
 def describe_nova(connection: sa.Connection, *, is_api: bool, describe: _Describe | None = None) -> Snapshot:

@@ -61,6 +61,8 @@ def check(source: NovaSource, cells: Cells, ours: ConfiguredUrls, theirs: Config
 def check_api(api: Database) -> bool:
     """Return whether no pass has begun. Raises TakeoverRefused if the API database may not receive one."""
     phase = takeover.get_phase(api)
+    if phase == takeover.SHARED:
+        raise TakeoverRefused(reason="The cloud is shared with Nova, and Kilonova's API keeps the copy up to date.")
     if phase not in (None, takeover.COPYING):
         raise TakeoverRefused(
             reason="The switch has been made, and another pass would undo all that has happened since. To start"

@@ -20,6 +20,7 @@ _FROZEN: Final = " The API accepts changes only from administrators until `kilon
 _BY_PHASE: Final = {
     None: "There is no Nova to go back to, but `kilonova export nova` can fill the databases of a new one.",
     takeover.COPYING: "Nova's databases are untouched. To go back, drop Kilonova's.",
+    takeover.SHARED: "The way back is `kilonova handover to-nova`, for each host and with --hostless.",
     takeover.EXPORTED: "The way back has been taken.",
 }
 _HOST_FACTS = sa.select(records.facts.c.value).where(records.facts.c.name.startswith(records.HOST_PREFIX))
@@ -32,18 +33,19 @@ def begin(connection: Connection) -> None:
 
 def record_baseline(cells: Cells) -> None:
     """Store what tells later whether anything has changed. Call it after the last pass, and before the switch."""
-    digests, versions = baseline.compute_digests(cells), _list_service_versions(cells)
+    digests, version = baseline.compute_digests(cells), find_service_version(cells)
     with cells.api.write() as connection:
-        stored.update(connection, baseline=json.dump_str(digests), service_version=min(versions, default=None))
+        stored.update(connection, baseline=json.dump_str(digests), service_version=version)
 
 
-def _list_service_versions(cells: Cells) -> list[int]:
+def find_service_version(cells: Cells) -> int | None:
+    """Return the service version of Nova's oldest host."""
     versions = []
     for cell in cells:
         with cell.database.connect_for_inspection() as connection:
             facts = connection.scalars(_HOST_FACTS) if records.exist(connection) else ()
             versions += [json.loads(text)["version"] for text in facts]
-    return [version for version in versions if version]
+    return min(filter(None, versions), default=None)
 
 
 def describe(cells: Cells) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Final
 
 import msgspec
@@ -89,23 +89,27 @@ def copy_servers(
     for page in source.iter_pages("instance_mappings"):
         destination.insert("instance_mappings", [row | {"cell_id": cell_ids.get(row["cell_uuid"])} for row in page])
         deleted |= {row["instance_uuid"] for row in page if row["queued_for_delete"]}
-    report = destination.report
     for page in source.iter_pages("request_specs"):
-        converted = []
-        for row in page:
-            try:
-                converted.append(row | {"spec": _convert_spec(row, converter)})
-            except CONVERSION_FAILURES as error:
-                subject, problem = f"server {row['instance_uuid']}", describe_failure(error)
-                if row["instance_uuid"] in deleted:
-                    report.repairs.append(Repair(subject, "The request spec of a deleted server is left out.", problem))
-                else:
-                    report.obstacles.append(Obstacle(f"request spec of {subject}", problem, CHANGE_IT))
-        destination.insert("request_specs", converted)
+        destination.insert("request_specs", convert_specs(page, deleted, converter))
     for row in source.read("build_requests"):
         remedy = "Wait until it is built, or delete it."
-        report.obstacles.append(Obstacle(f"server {row['instance_uuid']}", "It has no cell yet.", remedy))
+        destination.report.obstacles.append(Obstacle(f"server {row['instance_uuid']}", "It has no cell yet.", remedy))
     destination.finish()
+
+
+def convert_specs(rows: list[Row], deleted: Container[str], converter: ServerConverter) -> list[Row]:
+    """Return the request specs that can be converted, and report the others. deleted: those servers."""
+    converted, report = [], converter.report
+    for row in rows:
+        try:
+            converted.append(row | {"spec": _convert_spec(row, converter)})
+        except CONVERSION_FAILURES as error:
+            subject, problem = f"server {row['instance_uuid']}", describe_failure(error)
+            if row["instance_uuid"] in deleted:
+                report.repairs.append(Repair(subject, "The request spec of a deleted server is left out.", problem))
+            else:
+                report.obstacles.append(Obstacle(f"request spec of {subject}", problem, CHANGE_IT))
+    return converted
 
 
 def _convert_spec(row: Row, converter: ServerConverter) -> str:

@@ -1,4 +1,4 @@
-"""Writes the new databases that an export fills, whose tables OpenStack's own tools have made."""
+"""Writes a database whose tables OpenStack's own tools have made, for an export or for a host that is handed back."""
 
 from __future__ import annotations
 
@@ -91,16 +91,18 @@ class Destination:
 
     def insert(self, name: str, rows: Sequence[Row]) -> list[Row]:
         """Insert the values of the rows for which the table has a column, converted as needed, and return them."""
-        if not rows:
-            return []
-        table = self.tables[name]
-        columns = [column for column in table.columns.keys() if any(column in row for row in rows)]  # noqa: SIM118
-        pairs = [(fitted, row) for row in rows if (fitted := self._fit(name, columns, row)) is not None]
-        for key in unique_keys.KEYS.get(name, ()):
-            pairs = self._resolve(name, key, pairs)
+        pairs = self.convert(name, rows)
         with external_database.translate_errors(self.connection.engine.url):
-            self._write(table, pairs)
+            self._write(self.tables[name], pairs)
         return [fitted for fitted, _ in pairs]
+
+    def convert(self, name: str, rows: Sequence[Row]) -> list[tuple[Row, Row]]:
+        """Return the rows that `insert` would write, each with its original."""
+        columns = [column.name for column in self.tables[name].columns if any(column.name in row for row in rows)]
+        pairs = [(fitted, row) for row in rows if (fitted := self._fit(name, columns, row)) is not None]
+        for key in unique_keys.KEYS.get(name, ()) if rows else ():
+            pairs = self._resolve(name, key, pairs)
+        return pairs
 
     def finish(self) -> None:
         """Let the database generate ids above the inserted ones."""

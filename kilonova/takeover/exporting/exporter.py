@@ -14,7 +14,6 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.cells.cell_databases import Cell, Cells
-from kilonova.core import json
 from kilonova.core.data_classes import dataclass
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import takeover, way_back
@@ -22,17 +21,16 @@ from kilonova.sql import external_database
 from kilonova.sql.engine import Database
 from kilonova.takeover import obstacles, records, snapshot, target
 from kilonova.takeover.activity import ActivityWatch
-from kilonova.takeover.exporting import api_export, placement_export
-from kilonova.takeover.exporting.destination import CHANGE_IT, Destination
+from kilonova.takeover.exporting import api_export, placement_export, server_rows
+from kilonova.takeover.exporting.destination import Destination
 from kilonova.takeover.exporting.host_export import HostExporter
 from kilonova.takeover.exporting.server_conversions import ServerConverter
 from kilonova.takeover.exporting.server_export import ServerExporter, get_ec2_ids
 from kilonova.takeover.formats.interfaces import NeutronCache
 from kilonova.takeover.importing.importer import Progress
-from kilonova.takeover.importing.server_writing import SERVER_COLUMNS
 from kilonova.takeover.importing.settings_import import API_TABLES
-from kilonova.takeover.problems import Obstacle, Repair, Report, TakeoverRefused
-from kilonova.takeover.rows import Row, group_by
+from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
+from kilonova.takeover.rows import Row
 from kilonova.takeover.snapshot import Snapshot
 from kilonova.takeover.source import NovaUrls
 
@@ -73,7 +71,11 @@ def export(cells: Cells, options: ExportOptions) -> tuple[Report, bool]:
 
     Raises TakeoverRefused, and the errors of the databases and of Neutron's client.
     """
-    sources = [_get_url(database) for database in (cells.api, *(cell.database for cell in cells.list_all()))]
+    if takeover.get_phase(cells.api) == takeover.SHARED:
+        raise TakeoverRefused(
+            reason="The cloud is shared with Nova. Hand its hosts back with `kilonova handover to-nova`."
+        )
+    sources = [snapshot.get_url(database) for database in (cells.api, *(cell.database for cell in cells.list_all()))]
     watch, report = None if options.dry_run else ActivityWatch("Kilonova", sources, options.report_interval), Report()
     with ExitStack() as stack:
         run = _Export(cells, options, stack, report)
@@ -97,10 +99,6 @@ def cancel(api: Database) -> None:
     with api.write() as connection:
         takeover.set_phase(connection, takeover.SWITCHED)
         way_back.update(connection, frozen=False, baseline=None)
-
-
-def _get_url(database: Database) -> str:
-    return database.url.render_as_string(hide_password=False)
 
 
 class _Export:
@@ -158,9 +156,7 @@ class _Export:
         return described
 
     def _open_source(self, database: Database, metadata: sa.MetaData) -> Snapshot:
-        connection = self._stack.enter_context(external_database.open_snapshot(_get_url(database)))
-        kept = {table.name: table for table in (records.servers, records.facts) if records.exist(connection)}
-        source = Snapshot(connection, {**metadata.tables, **kept})
+        source = self._stack.enter_context(snapshot.open_own(database, metadata))
         for name in _NOT_EXPORTED.keys() & source.tables.keys():
             self._report.left_out[name, _NOT_EXPORTED[name]] += source.count(name)
         for row in source.read("workflows", "state", _UNFINISHED):
@@ -199,58 +195,14 @@ class _CellExport:
         self._report.copied["hosts"] += len(self.hosts.node_ids)
         total, done = self._source.count("instances"), 0
         for page in self._source.iter_pages("instances"):
-            self._copy_page(page, converter)
+            for name, rows in server_rows.convert(self._source, page, converter, self._servers, self._inspect).items():
+                self._destination.insert(name, rows)
             done += len(page)
             self._options.progress(f"servers of {self._name}", done, total)
         self.hosts.write_devices()
         for table, numbers in self._numbers.items():
             self._destination.insert(table, [{"id": number, "uuid": uuid} for number, uuid in numbers.items()])
         self._destination.finish()
-
-    def _copy_page(self, instances: list[Row], converter: ServerConverter) -> None:
-        source, uuids = self._source, [row["uuid"] for row in instances]
-        tables = {
-            name: group_by(source.read(name, column, uuids), column)
-            for name, column in SERVER_COLUMNS.items()
-            if name != "instances"
-        }
-        actions = [row["id"] for rows in tables["instance_actions"].values() for row in rows]
-        events = group_by(source.read("instance_actions_events", "action_id", actions), "action_id")
-        stored = (
-            source.read(records.servers.name, "instance_uuid", uuids) if records.servers.name in source.tables else []
-        )
-        kept = {row["instance_uuid"]: json.loads(row["kept"]) for row in stored}
-        self._options.neutron.load_subnets(
-            {vif["network"]["id"] for row in instances if not row["deleted"] for vif in row["network_info"]}
-        )
-        converted: dict[str, list[Row]] = {}
-        for instance in instances:
-            rows = {name: by_server.get(instance["uuid"], []) for name, by_server in tables.items()} | {
-                "instances": [instance]
-            }
-            rows["instance_actions_events"] = [
-                event | {"instance_uuid": instance["uuid"]}
-                for row in rows["instance_actions"]
-                for event in events.get(row["id"], ())
-            ]
-            for name, of_server in self._convert(rows, kept.get(instance["uuid"], {}), converter).items():
-                converted.setdefault(name, []).extend(of_server)
-        for name, rows_of_table in converted.items():
-            self._destination.insert(name, rows_of_table)
-
-    def _convert(self, rows: Mapping[str, list[Row]], kept: Row, converter: ServerConverter) -> dict[str, list[Row]]:
-        (instance,) = rows["instances"]
-        try:
-            rows = converter.convert_rows(rows)
-            self._inspect(rows, kept)
-            return self._servers.convert(rows, kept)
-        except api_export.CONVERSION_FAILURES as error:
-            subject, problem = obstacles.describe_server(instance), api_export.describe_failure(error)
-            if instance["deleted"]:
-                self._report.repairs.append(Repair(subject, "A deleted server is left out.", problem))
-            else:
-                self._report.obstacles.append(Obstacle(subject, problem, CHANGE_IT))
-            return {}
 
     def _inspect(self, rows: Mapping[str, list[Row]], kept: dict[str, Any]) -> None:
         (instance,) = rows["instances"]

@@ -19,7 +19,7 @@ from kilonova.takeover.exporting.server_export import list_pci_requests
 from kilonova.takeover.importing.audit_import import USAGE_AUDIT
 from kilonova.takeover.importing.server_import import describe_placement
 from kilonova.takeover.problems import Obstacle
-from kilonova.takeover.rows import Row
+from kilonova.takeover.rows import Row, without_id
 from kilonova.takeover.snapshot import Snapshot
 
 _FREE: Final = {"status": "available", "instance_uuid": None, "request_id": None}
@@ -48,7 +48,6 @@ class HostExporter:
         self._claimed: dict[tuple[str, str], Row] = {}
         self._reported = {node["host"]: held_devices.from_stats(json.loads(node["stats"])) for node in self._nodes}
         self._devices = {node["host"]: self._list_devices(node) for node in self._nodes}
-        self._device_ids = count(1)
 
     @property
     def node_ids(self) -> dict[str, int]:
@@ -122,23 +121,26 @@ class HostExporter:
                 }
 
     def write_devices(self) -> None:
-        """Write the PCI devices that Nova knew or guests have. nova-compute adds the others at its start.
+        """Write the PCI devices of all hosts."""
+        keys = count(1)
+        for node in self._nodes:
+            rows = self.convert_devices(node["host"], node["id"])
+            self._destination.insert("pci_devices", [row | {"id": next(keys)} for row in rows])
+
+    def convert_devices(self, host: str, node: int) -> list[Row]:
+        """Return the PCI devices that Nova knew or guests have, without ids. nova-compute adds the others at its start.
 
         A device is unavailable if its parent or a child is allocated.
         """
-        for node in self._nodes:
-            host, rows = node["host"], self._devices[node["host"]].values()
-            taken = {row["address"] for row in rows if (host, row["address"]) in self._claimed}
-            parents = {row["parent_addr"] for row in rows if row["address"] in taken}
-            converted = []
-            for row in rows:
-                is_blocked = row["address"] in parents or row["parent_addr"] in taken
-                state = self._claimed.get(
-                    (host, row["address"]), _FREE | ({"status": "unavailable"} if is_blocked else {})
-                )
-                own = {"id": next(self._device_ids), "compute_node_id": node["id"], SUBJECT: f"host {host}"}
-                converted.append(row | state | _UNSET | own)
-            self._destination.insert("pci_devices", converted)
+        rows = self._devices.get(host, {}).values()
+        taken = {row["address"] for row in rows if (host, row["address"]) in self._claimed}
+        parents = {row["parent_addr"] for row in rows if row["address"] in taken}
+        converted = []
+        for row in rows:
+            is_blocked = row["address"] in parents or row["parent_addr"] in taken
+            state = self._claimed.get((host, row["address"]), _FREE | ({"status": "unavailable"} if is_blocked else {}))
+            converted.append(without_id(row) | state | _UNSET | {"compute_node_id": node, SUBJECT: f"host {host}"})
+        return converted
 
     def _list_devices(self, node: Row) -> dict[str, Row]:
         """Return the rows of a host's devices by address. Nova's row is used unless the hardware has changed."""

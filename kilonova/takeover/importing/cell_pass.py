@@ -71,6 +71,18 @@ class CellPass:
         self._copy([], after, None)
         if not self._options.is_last:
             server_reading.count_rows(database, self._report)
+        self._finish()
+
+    def convert(self, uuids: Iterable[str]) -> list[ConvertedServer]:
+        """Repair, convert and check some existing servers in place of `run`, and write nothing."""
+        servers = self._read(uuids)
+        for server in servers:
+            self._checks.describe(server)
+        converted = self._convert([(server, "") for server in servers])
+        self._finish()
+        return [server for server, _ in converted.values()]
+
+    def _finish(self) -> None:
         unclaimed = {row.uuid: row for row in self._read(self._checks.list_unclaimed())}
         for host, obstacle in self._checks.finish(unclaimed, self._report):
             self._add_obstacle(host, obstacle)
@@ -95,20 +107,23 @@ class CellPass:
                 self._count(server)
             else:
                 due.append((server, mark))
-        self._find_copies(server for server, _ in due)
-        existing = [server for server, _ in due if not server.is_deleted]
-        self._neighbours.neutron.load_subnets({net for row in existing for net in server_import.list_networks(row)})
-        ports = self._neighbours.neutron.list_ports([server.uuid for server in existing])
-        converted = {
-            server.uuid: entry
-            for server, mark in due
-            if (entry := self._process(server, mark, None if ports is None else ports.get(server.uuid, [])))
-        }
+        converted = self._convert(due)
         changed = [entry for uuid, entry in converted.items() if known.get(uuid) != entry[1]]
         self._report.written += len(changed)
         if self._writer and not self._options.dry_run:
             self._writer.remove(sorted(stored.keys() - unread - converted.keys()))
             self._writer.replace(changed)
+
+    def _convert(self, due: list[tuple[NovaServer, str]]) -> dict[str, tuple[ConvertedServer, str]]:
+        self._find_copies(server for server, _ in due)
+        existing = [server for server, _ in due if not server.is_deleted]
+        self._neighbours.neutron.load_subnets({net for row in existing for net in server_import.list_networks(row)})
+        ports = self._neighbours.neutron.list_ports([server.uuid for server in existing])
+        return {
+            server.uuid: entry
+            for server, mark in due
+            if (entry := self._process(server, mark, None if ports is None else ports.get(server.uuid, [])))
+        }
 
     def _process(self, server: NovaServer, mark: str, ports: list[Row] | None) -> tuple[ConvertedServer, str] | None:
         """Return a server to write with its fingerprint, which is `mark` only if the last pass need not look again."""

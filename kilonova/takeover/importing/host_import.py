@@ -76,10 +76,10 @@ class CellHosts:
             "compute_nodes": convert_rows(cell_schema.compute_nodes, self.nodes.values(), _convert_node, self._report),
         }
 
-    def keep(self, connection: Connection) -> None:
-        """Store what only an export needs."""
+    def keep(self, connection: Connection, only: str | None = None) -> None:
+        """Store what only an export needs, of all hosts or of one."""
         devices = group_by(read_current(self._cell, "pci_devices", Report()), "compute_node_id")
-        for host, node in self.nodes.items():
+        for host, node in (entry for entry in self.nodes.items() if only in (None, entry[0])):
             kept = {"version": self.services[host]["version"], "pci_devices": devices.get(node["id"], [])}
             records.write_fact(connection, f"{records.HOST_PREFIX}{node['uuid']}", msgspec.to_builtins(kept))
         unserved = [row for rows in self.unserved.values() for row in rows]

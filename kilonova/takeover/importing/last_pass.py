@@ -11,22 +11,28 @@ from kilonova.db.queries import services, takeover
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.http.read_only import READ_ONLY_HEADER
 from kilonova.sql.engine import Database
-from kilonova.takeover import obstacle_kinds, records, way_back
+from kilonova.takeover import obstacle_kinds, ownership, records, way_back
 from kilonova.takeover.activity import ActivityWatch
 from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
 
 _COMPARE = "Run `kilonova import compare` while Nova's API runs."
 
 
-def find_unmet_conditions(api: Database, transport: Transport, *, replaces_placement: bool) -> Iterator[Obstacle]:
-    """Yield an obstacle unless the latest comparison has passed, and the APIs that are replaced have stopped since."""
+def check_comparison(api: Database) -> Iterator[Obstacle]:
+    """Yield an obstacle unless the latest comparison has passed."""
     comparison: dict[str, Any] | None = records.read_fact(api, records.COMPARISON)
     if comparison is None:
         yield obstacle_kinds.COMPARISON.of("comparison", "The copy has not been compared with Nova.", _COMPARE)
-        return
-    if comparison["unexplained"]:
+    elif comparison["unexplained"]:
         problem = f"It has {comparison['unexplained']} unexplained differences."
         yield obstacle_kinds.COMPARISON.of("comparison", problem, f"Remove or accept them. {_COMPARE}")
+
+
+def find_unmet_conditions(api: Database, transport: Transport, *, replaces_placement: bool) -> Iterator[Obstacle]:
+    """Yield an obstacle unless the latest comparison has passed, and the APIs that are replaced have stopped since."""
+    yield from check_comparison(api)
+    if (comparison := records.read_fact(api, records.COMPARISON)) is None:
+        return
     apis = [("Nova", url) for url in comparison["nova_urls"]]
     for name, url in apis + ([("Placement", comparison["placement_url"])] if replaces_placement else []):
         if _is_responding(transport, url):
@@ -51,6 +57,10 @@ def switch(cells: Cells, watch: ActivityWatch, copy: Callable[[], Report]) -> Re
     problem = "It has sent no result of a check."
     report.obstacles += [obstacle_kinds.HOST_CHECK.of(f"host {host}", problem) for host in report.unchecked_hosts]
     if not report.obstacles:
+        for cell in cells.list_all():
+            if records.read_fact(cell.database, records.LOCK):  # `kilonova handover start` was interrupted
+                with cell.database.write() as connection:
+                    ownership.set_all(connection, None)
         way_back.record_baseline(cells)
         with cells.api.write() as connection:
             takeover.set_phase(connection, takeover.SWITCHED)

@@ -86,9 +86,14 @@ def _hash(value: object) -> str:
     return hashlib.blake2b(_encode([kilonova.__version__, value]), digest_size=16).hexdigest()
 
 
-def iter_pages(cell: Snapshot) -> Iterator[list[Row]]:
-    """Yield a few columns of all servers, in the order of their ids."""
-    return cell.iter_pages("instances", _SUMMARY)
+def iter_pages(cell: Snapshot, after: int = -1) -> Iterator[list[Row]]:
+    """Yield a few columns of the servers with ids above `after`, in their order."""
+    return cell.iter_pages("instances", _SUMMARY, after)
+
+
+def summarize(instance: Row) -> Row:
+    """Return the columns of a server that `iter_pages` yields."""
+    return {name: instance[name] for name in _SUMMARY}
 
 
 def fingerprint_settled(summary: Row) -> str | None:

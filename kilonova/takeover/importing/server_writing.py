@@ -9,6 +9,7 @@ import sqlalchemy as sa
 
 from kilonova.core import json
 from kilonova.db import api_schema, cell_schema
+from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.takeover import records
 from kilonova.takeover.importing.server_import import ConvertedServer
@@ -66,27 +67,44 @@ class CellWriter:
             batch = list(uuids[start : start + _BATCH])
             with self._api.write() as connection:
                 moved = set(connection.execute(_MAPPED_ELSEWHERE, {"b_uuids": batch, "b_cell": self._uuid}).scalars())
-                for statement in _DELETE_IN_API if set(batch) - moved else ():
-                    connection.execute(statement, {"b_uuids": sorted(set(batch) - moved)})
+                delete_in_api(connection, sorted(set(batch) - moved))
             with self._database.write() as connection:
-                for statement in _DELETE_IN_CELL:
-                    connection.execute(statement, {"b_uuids": batch})
+                delete_in_cell(connection, batch)
 
     def replace(self, servers: Sequence[tuple[ConvertedServer, str]]) -> None:
         """Write servers, each with its fingerprint."""
-        if not servers:
-            return
-        uuids = {"b_uuids": [server.instance["uuid"] for server, _ in servers]}
-        with self._api.write() as connection:
-            for statement, table in zip(_DELETE_IN_API, API_TABLES, strict=True):
-                connection.execute(statement, uuids)
-                insert(connection, table, [row for server, _ in servers for row in server.api_rows[table.name]])
-        with self._database.write() as connection:
-            for statement in _DELETE_IN_CELL:
-                connection.execute(statement, uuids)
-            for name in servers[0][0].cell_rows:
-                insert(connection, _CELL_TABLES[name], [row for server, _ in servers for row in server.cell_rows[name]])
-            insert(connection, records.servers, [_to_record(*entry) for entry in servers])
+        if servers:
+            with self._api.write() as connection:
+                replace_in_api(connection, [server for server, _ in servers])
+            with self._database.write() as connection:
+                replace_in_cell(connection, servers)
+
+
+def delete_in_api(connection: Connection, uuids: Sequence[str]) -> None:
+    """Delete the mappings and request specs of servers."""
+    for statement in _DELETE_IN_API if uuids else ():
+        connection.execute(statement, {"b_uuids": list(uuids)})
+
+
+def delete_in_cell(connection: Connection, uuids: Sequence[str]) -> None:
+    """Delete all rows of servers in a cell."""
+    for statement in _DELETE_IN_CELL if uuids else ():
+        connection.execute(statement, {"b_uuids": list(uuids)})
+
+
+def replace_in_api(connection: Connection, servers: Sequence[ConvertedServer]) -> None:
+    """Write the mappings and request specs of servers."""
+    delete_in_api(connection, [server.instance["uuid"] for server in servers])
+    for table in API_TABLES:
+        insert(connection, table, [row for server in servers for row in server.api_rows[table.name]])
+
+
+def replace_in_cell(connection: Connection, servers: Sequence[tuple[ConvertedServer, str]]) -> None:
+    """Write the rows of servers in a cell, each with its fingerprint."""
+    delete_in_cell(connection, [server.instance["uuid"] for server, _ in servers])
+    for name in servers[0][0].cell_rows if servers else ():
+        insert(connection, _CELL_TABLES[name], [row for server, _ in servers for row in server.cell_rows[name]])
+    insert(connection, records.servers, [_to_record(*entry) for entry in servers])
 
 
 def _to_record(server: ConvertedServer, fingerprint: str) -> dict[str, Any]:

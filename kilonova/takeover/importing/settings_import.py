@@ -48,8 +48,12 @@ _HARMLESS_POLICY: Final = "soft-anti-affinity"
 Tables = dict[str, list[Row]]
 
 
-def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report) -> Tables:
-    """Convert `API_TABLES`. cells: the UUID in Kilonova of each cell, by Nova's id."""
+def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report, given: Tables | None = None) -> Tables:
+    """Convert `API_TABLES`.
+
+    cells: the UUID in Kilonova of each cell, by Nova's id.
+    given: convert only these rows of Nova.
+    """
     changes: dict[str, Callable[[Row], Row]] = {
         "flavors": lambda row: {"root_gb": row["root_gb"] or 0, "is_public": bool(row["is_public"])},
         "aggregates": _convert_aggregate,
@@ -60,8 +64,9 @@ def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report) ->
         "host_mappings": lambda row: {"cell_uuid": cells[row["cell_id"]]},
     } | dict.fromkeys(_QUOTA_KEYS, _convert_limit)
     tables: Tables = {}
-    for name in API_TABLES:
-        table, rows = api_schema.metadata.tables[name], _select_unique(name, source.api.read(name), report)
+    for name in given or API_TABLES:
+        table = api_schema.metadata.tables[name]
+        rows = _select_unique(name, given[name] if given else source.api.read(name), report)
         if name in _QUOTA_KEYS:
             rows += _list_legacy_quotas(source, name, rows, report)
         elif name == "host_mappings":
@@ -69,7 +74,7 @@ def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report) ->
         elif name == "instance_group_policy":
             rows += _list_missing_policies(tables["instance_groups"], rows, report)
         tables[name] = convert_rows(table, _with_parents(table, rows, tables, report), changes.get(name), report)
-    report.copied.update({label: len(tables[name]) for name, label in _COUNTED.items()})
+    report.copied.update({label: len(tables[name]) for name, label in _COUNTED.items() if name in tables})
     return tables
 
 

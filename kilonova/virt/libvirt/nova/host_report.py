@@ -28,6 +28,7 @@ class HostReport(msgspec.Struct, frozen=True):
     checked_at: when the inspection began.
     obstacles: the subject, the problem and the remedy of each that the host has found alone.
     settings: None if an agent would not start with the host's options.
+    storage_users: the hosts whose nova-compute has cleaned the image cache in this host's `instances_path`.
     """
 
     host: str
@@ -38,6 +39,7 @@ class HostReport(msgspec.Struct, frozen=True):
     os_vif: OsVifSettings | None = None
     cells: tuple[CellFacts, ...] = ()
     guests: tuple[GuestFacts, ...] = ()
+    storage_users: tuple[str, ...] = ()
 
     def restore_host(self) -> Hypervisor | None:
         """Return the host for `guest_facts.find_conflicts` on another machine. It cannot reach libvirt."""
@@ -66,6 +68,12 @@ def create(host: Hypervisor) -> HostReport:
             if failures and all(row.subject != subject for row in obstacles):
                 obstacles += [inspection.HostObstacle(subject, *row) for row in failures]
         cells = resources.get_cells(host)
-    return HostReport(
-        host.name, started, tuple(obstacles), host.node_uuid, host.settings, host.os_vif, cells, tuple(guests)
-    )
+    found = (host.node_uuid, host.settings, host.os_vif, cells, tuple(guests), _list_storage_users(host))
+    return HostReport(host.name, started, tuple(obstacles), *found)
+
+
+def _list_storage_users(host: Hypervisor) -> tuple[str, ...]:
+    try:
+        return tuple(msgspec.json.decode((host.instances_path / "compute_nodes").read_bytes(), type=dict[str, float]))
+    except (OSError, msgspec.DecodeError):
+        return ()
