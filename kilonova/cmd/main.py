@@ -80,6 +80,7 @@ GROUPS = (
     }),
     CommandGroup("takeover", "Migrate from Nova", {
         "import": "check, copy and compare a running Nova, and switch to Kilonova",
+        "handover": "switch from Nova one host at a time, or hand a host back",
         "export": "give the cloud back to Nova",
     }),
     CommandGroup("services", "Run a single service", {

@@ -37,6 +37,7 @@ from kilonova.conf.groups import (
     scheduler,
     service_clients,
     simulated,
+    takeover,
     tracing,
     volumes,
 )
@@ -106,6 +107,7 @@ COMPUTE: Options = {
     "service_user": service_clients.SERVICE_USER,
     "simulated": simulated.OPTS,
     "spice": consoles.SPICE,
+    "takeover": takeover.OPTS,
     "vendordata_dynamic_auth": service_clients.VENDORDATA_DYNAMIC_AUTH,
     "vnc": consoles.VNC,
     "workarounds": (*filter_scheduler.WORKAROUNDS, *libvirt.WORKAROUNDS, *libvirt_disks.WORKAROUNDS),

@@ -79,6 +79,8 @@ class App:
         self.service: HttpService[Any] = service
         self.router, self._compiled = _get_routing(tuple(service.ops), service.relaxed)
         self.negotiate = build_negotiator(service.versions, legacy=service.relaxed)
+        chosen = service.checks.index(choose_operation) + 1
+        self._first_checks, self._last_checks = service.checks[:chosen], service.checks[chosen:]
 
     def __call__(self, environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
         request: AnyRequest = Request(self, environ, environ.get("kilonova.context"))
@@ -98,6 +100,12 @@ class App:
             self._compiled[key] = compile_op(op, version, relaxed=self.service.relaxed) if exists else None
         return self._compiled[key]
 
+    def finish(self, request: AnyRequest) -> RawResponse:
+        """Run the remaining checks and the handler of a request whose operation is chosen. Raises their errors."""
+        for check in self._last_checks:
+            check(request)
+        return _to_raw_response(deadlocks.retry(lambda: request.op.handler(request)), request.compiled.ok)
+
     def _respond(self, request: AnyRequest) -> RawResponse:
         environ, service = request.environ, self.service
         route = self._route(request)
@@ -109,11 +117,9 @@ class App:
         try:
             if "\0" in environ.get("PATH_INFO", ""):  # PostgreSQL refuses even to look for such a name
                 raise NotFound("The resource could not be found: no name or id contains a null character.")
-            for check in service.checks:
+            for check in self._first_checks:
                 check(request)
-                if intercept and check is choose_operation and (response := intercept(request)):
-                    return response
-            return _to_raw_response(deadlocks.retry(lambda: request.op.handler(request)), request.compiled.ok)
+            return (intercept and intercept(request)) or self.finish(request)
         except KilonovaError as error:
             return faults.handle_domain_error(request, error)
         except Exception as error:

@@ -188,16 +188,15 @@ class _CoreMiddleware:
         before, service = oslo.get_current(), log.enter(self._service)
         started = clock.monotonic()
         environ[SERVICE] = self._service
-        request_id = environ["openstack.request_id"] = ids.new_request_id()
+        environ["openstack.request_id"] = ids.new_request_id()
         inbound = environ.get("HTTP_X_OPENSTACK_REQUEST_ID")
         if inbound and ids.is_request_id(inbound):
             environ["openstack.global_request_id"] = inbound
-        extra = tuple((name, request_id) for name in self._id_headers)
         response_head: list[Any] = ["500", ()]
 
         def start(status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Any:
             response_head[:] = (status, headers)
-            complete = [*headers, *extra]
+            complete = [*headers, *((name, environ["openstack.request_id"]) for name in self._id_headers)]
             return start_response(status, complete, exc_info) if exc_info else start_response(status, complete)
 
         try:

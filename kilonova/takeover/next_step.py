@@ -18,7 +18,7 @@ _CHECK_HOST: Final = shlex.join(("kilonova", "import", "host", *_NOVA_FILE, "--d
 _NOVA_URLS: Final = ("--nova", "http://CONTROLLER:8774/v2.1", "http://CONTROLLER:8775")
 _SWITCH: Final = (
     "Check the hosts again. Replace Nova's API and metadata services with Kilonova's, stop Nova's other services on all"
-    " machines, and make the last pass:"
+    " machines, and make the last pass. To switch one host at a time, use `kilonova handover start` in its place:"
 )
 _START: Final = "Start the API, the metadata service, the conductors, schedulers and console proxies unless they run."
 _AGENT: Final = "Its file is that of nova-compute with Kilonova's transport_url, and its log explains a refusal."

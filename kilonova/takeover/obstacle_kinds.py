@@ -49,6 +49,8 @@ GUEST: Final = Kind("guest")
 OPTION: Final = Kind("option")
 COMPARISON: Final = Kind("comparison")
 RUNNING: Final = Kind("running")
+HOST: Final = Kind("host")
+CONFLICT: Final = Kind("conflict")
 PLACEMENT: Final = Kind("placement", "Run `kilonova placement import` for details.")
 UNUSED: Final = Kind(LEFTOVER, LEAVE_OUT)
 
@@ -56,6 +58,6 @@ KINDS: Final = {
     kind.name: kind
     for kind in (
         TASK, BUILD, RESIZE, RESCUE, STATE, PORT_BINDING, HARDWARE, ENCRYPTED_DISKS, HYPERVISOR, HOST_CHECK, GUEST,
-        OPTION, COMPARISON, RUNNING, PLACEMENT, UNUSED, Kind(DAMAGED, REPAIR),
+        OPTION, COMPARISON, RUNNING, HOST, CONFLICT, PLACEMENT, UNUSED, Kind(DAMAGED, REPAIR),
     )
 }  # fmt: skip

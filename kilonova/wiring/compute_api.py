@@ -24,7 +24,7 @@ from kilonova.sql import denormalized_table_checks
 from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
 from kilonova.wiring.preloading import load_for_requests
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
-from kilonova.wiring.read_only import while_copy
+from kilonova.wiring.read_only import Front, while_copy
 from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import RegionConnections, open_region
 from kilonova.wiring.webui import add_web_ui_with_keystone
@@ -33,7 +33,7 @@ from kilonova.wiring.www_authenticate import get_auth_uri
 LOG = logging.getLogger(__name__)
 
 
-def create_api_service(conf: Any, host: str, port: int) -> Cloud:
+def create_api_service(conf: Any, host: str, port: int, front: Front | None = None) -> Cloud:
     """Assemble the Compute API process, listening on `host` and `port`."""
     shared = open_region(conf, for_clients=True)
     try:
@@ -41,17 +41,17 @@ def create_api_service(conf: Any, host: str, port: int) -> Cloud:
     except BaseException:
         shared.close()
         raise
-    app = create_api_app(conf, shared)
+    app = create_api_app(conf, shared, front)
     return Cloud(
         build_server_url(conf, host, port),
-        [Part(lambda: None, shared.disconnect), Part(lambda: None, shared.notifier.stop)],
+        [Part(lambda: None, stop) for stop in (shared.disconnect, shared.notifier.stop, front and front.stop) if stop],
         shared.databases,
         HttpServer(app, host, port, load_server_settings(conf)),
         app.monitor,
     )
 
 
-def create_api_app(conf: Any, shared: RegionConnections | None = None) -> MonitoredApp:
+def create_api_app(conf: Any, shared: RegionConnections | None = None, front: Front | None = None) -> MonitoredApp:
     """Create the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or open_region(conf, for_clients=True)
     denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(shared.cells))
@@ -81,7 +81,8 @@ def create_api_app(conf: Any, shared: RegionConnections | None = None) -> Monito
     scheduler = scheduler_api.make_app(
         api, scheduler_policy, auth_uri=get_auth_uri(conf), behind=with_middleware("scheduler", scheduler_policy)
     )
-    apps = {"compute": while_copy(compute, shared.cells.api), "scheduler": while_copy(scheduler, shared.cells.api)}
+    guard = partial(while_copy, api=shared.cells.api, has_front=front is not None)
+    apps = {"compute": guard(front.wrap(compute, api) if front else compute), "scheduler": guard(scheduler)}
     apis = with_request_log(mount_apps(apps, lambda: True, otherwise=apps["compute"]))
     monitor = Monitor(conf, "api", meters, partial(shared.list_checks, cell0=True))
     add_reports(monitor, conf, shared.cells.api)

@@ -15,19 +15,19 @@ from kilonova.metadata import openstack
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
 from kilonova.wiring.monitoring import Monitor, MonitoredApp, create_meters
-from kilonova.wiring.process_components import Cloud, Part, mount_apps
-from kilonova.wiring.read_only import while_copy
+from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.read_only import Front, while_copy
 from kilonova.wiring.readiness_reports import add_reports
 from kilonova.wiring.region_connections import RegionConnections, open_region
 
 LOG = logging.getLogger(__name__)
 
 
-def create_metadata_service(conf: Any, host: str, port: int) -> Cloud:
+def create_metadata_service(conf: Any, host: str, port: int, front: Front | None = None) -> Cloud:
     """Assemble the metadata service's process, listening on `host` and `port`."""
     shared = open_region(conf, for_clients=True, publish=False)
     try:
-        app = create_metadata_app(conf, shared)
+        app = create_metadata_app(conf, shared, front)
     except BaseException:
         shared.close()
         raise
@@ -40,7 +40,7 @@ def create_metadata_service(conf: Any, host: str, port: int) -> Cloud:
     )
 
 
-def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> MonitoredApp:
+def create_metadata_app(conf: Any, shared: RegionConnections | None = None, front: Front | None = None) -> MonitoredApp:
     """Create the metadata service's WSGI application, served at `/` and `/metadata`."""
     settings = metadata_settings.from_conf(conf)
     if settings.proxy and not settings.secret:
@@ -51,10 +51,10 @@ def create_metadata_app(conf: Any, shared: RegionConnections | None = None) -> M
     shared = shared or open_region(conf, for_clients=True, publish=False)
     meters = create_meters(conf, http_metrics.METRICS)
     options = middleware.load_settings(conf, meters=meters)
-    app = middleware.build_pipeline(
-        MetadataApp(shared.create_api_context()[0], settings), service="metadata", settings=options
-    )
-    app = while_copy(app, shared.cells.api)
+    api = shared.create_api_context()[0]
+    app: WsgiApp = MetadataApp(api, settings)
+    app = middleware.build_pipeline(front.wrap(app, api) if front else app, service="metadata", settings=options)
+    app = while_copy(app, shared.cells.api, has_front=front is not None)
     monitor = Monitor(conf, "metadata", meters, partial(shared.list_checks, broker=False))
     add_reports(monitor, conf, shared.cells.api)
     return monitor.wrap(mount_apps({"metadata": app}, lambda: True, otherwise=app), for_guests=True)

@@ -14,8 +14,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the Compute API until a signal stops it."""
+    from kilonova.takeover.gradual.fronts import create_compute_front
     from kilonova.wiring import compute_api
 
     return service_process.run(
-        "api", arguments, lambda conf: compute_api.create_api_service(conf, arguments.host, arguments.port)
+        "api",
+        arguments,
+        lambda conf: compute_api.create_api_service(conf, arguments.host, arguments.port, create_compute_front(conf)),
     )

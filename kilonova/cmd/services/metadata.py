@@ -14,8 +14,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the metadata service until a signal stops it."""
+    from kilonova.takeover.gradual.fronts import create_metadata_front
     from kilonova.wiring import metadata
 
     return service_process.run(
-        "metadata", arguments, lambda conf: metadata.create_metadata_service(conf, arguments.host, arguments.port)
+        "metadata",
+        arguments,
+        lambda conf: metadata.create_metadata_service(
+            conf, arguments.host, arguments.port, create_metadata_front(conf)
+        ),
     )

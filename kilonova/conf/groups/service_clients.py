@@ -10,7 +10,8 @@ from typing import Any
 from oslo_config import cfg
 
 
-def _build_connection_opts() -> tuple[cfg.Opt, ...]:
+def build_connection_opts() -> tuple[cfg.Opt, ...]:
+    """Return the options for the TLS and the timeout of a connection to a service."""
     return (
         cfg.StrOpt("cafile", help="PEM file of the CAs that verify the service's TLS certificate."),
         cfg.StrOpt("certfile", help="PEM client certificate for TLS connections to the service."),
@@ -34,10 +35,10 @@ def _build_endpoint_opts(service_type: str) -> tuple[cfg.Opt, ...]:
     )
 
 
-KEYSTONE = (*_build_connection_opts(), *_build_endpoint_opts("identity"))
-PLACEMENT = (*_build_connection_opts(), *_build_endpoint_opts("placement"))
+KEYSTONE = (*build_connection_opts(), *_build_endpoint_opts("identity"))
+PLACEMENT = (*build_connection_opts(), *_build_endpoint_opts("placement"))
 NEUTRON = (
-    *_build_connection_opts(),
+    *build_connection_opts(),
     *_build_endpoint_opts("network"),
     cfg.BoolOpt(
         "service_metadata_proxy",
@@ -58,14 +59,14 @@ NEUTRON = (
     ),
 )
 GLANCE = (
-    *_build_connection_opts(),
+    *build_connection_opts(),
     *_build_endpoint_opts("image"),
     cfg.ListOpt("api_servers", help="One URL, which has the effect of endpoint_override unless that is set."),
 )
-CYBORG = (*_build_connection_opts(), *_build_endpoint_opts("accelerator"))
-IRONIC = (*_build_connection_opts(), *_build_endpoint_opts("baremetal"))
+CYBORG = (*build_connection_opts(), *_build_endpoint_opts("accelerator"))
+IRONIC = (*build_connection_opts(), *_build_endpoint_opts("baremetal"))
 MANILA = (
-    *_build_connection_opts(),
+    *build_connection_opts(),
     *_build_endpoint_opts("shared-file-system"),
     cfg.IntOpt(
         "share_apply_policy_timeout",
@@ -74,7 +75,7 @@ MANILA = (
     ),
 )
 CINDER = (
-    *_build_connection_opts(),
+    *build_connection_opts(),
     cfg.StrOpt(
         "catalog_info",
         default="volumev3::publicURL",
@@ -90,14 +91,14 @@ CINDER = (
     ),
 )
 SERVICE_USER = (
-    *_build_connection_opts(),
+    *build_connection_opts(),
     cfg.BoolOpt(
         "send_service_user_token",
         default=False,
         help="Ignored: a service token is always sent. Setting it to false logs a warning.",
     ),
 )
-VENDORDATA_DYNAMIC_AUTH = _build_connection_opts()
+VENDORDATA_DYNAMIC_AUTH = build_connection_opts()
 
 
 def find_endpoint_override(conf: Any, group: str) -> tuple[str, str | None]:
@@ -120,7 +121,7 @@ def get_connection_options(conf: Any, group: str) -> Any:
     if group != "keystone_authtoken" and "cafile" in conf[group]:
         return conf[group]
     separate = cfg.ConfigOpts()
-    separate.register_opts([*_build_connection_opts(), cfg.IntOpt("http_connect_timeout")], group=group)
+    separate.register_opts([*build_connection_opts(), cfg.IntOpt("http_connect_timeout")], group=group)
     separate([], default_config_files=list(conf.config_file), default_config_dirs=[])
     separate.set_default("timeout", separate[group].http_connect_timeout, group=group)
     return separate[group]

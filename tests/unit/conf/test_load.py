@@ -153,6 +153,7 @@ OUR_GROUPS = {
     "rebalance",
     "move_batches",
     "simulated",
+    "takeover",
     "tracing",
     "embedded",
     "prometheus",

@@ -1,0 +1,1 @@
+"""Keeps Kilonova's copy of Nova's side up to date while both run."""

@@ -1,0 +1,1 @@
+"""The layer in front of Kilonova's APIs, which sends each request to the side that it concerns."""

@@ -1,0 +1,1 @@
+"""The commands that share a cloud with Nova, hand its hosts over in both directions, and end that."""
