@@ -89,10 +89,17 @@ def assert_agent_refuses_another_hosts_file(kilonova):
 
 def assert_nova_compute_is_locked_out(host):
     """Start it with its conductor, as an installer would."""
+    control("start", "nova-conductor")
+    start_locked_out(host)
+    control("stop", "nova-conductor")
+
+
+def start_locked_out(host):
+    """Start a host's nova-compute, which must fail."""
     name, log = f"nova-compute{host[-1]}", ETC.parent / f"log/nova-compute{host[-1]}.log"
-    control("start", "nova-conductor", name)
+    control("start", name)
     wait_long(lambda: "Unable to parse UUID" in log.read_text().rpartition("== started")[2], explain=log.read_text)
-    control("stop", "nova-conductor", name)
+    control("stop", name)
 
 
 def take_over(kilonova, running, before_agents=lambda: None):

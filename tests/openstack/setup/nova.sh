@@ -73,6 +73,9 @@ up_nova_compute() { # up_nova_compute HOST [OPTION...]: Nova keeps the node's UU
         "$NOVA_VENV/bin/python" "$DRIVERS/run_compute.py" --config-file "$ETC/nova.conf" --config-file "$ETC/$1.conf" "${@:2}"
 }
 
+await_nova_host() { await_process "$1" "${MIRROR[@]}" check_host "$1"; }
+discover_nova_hosts() { "${NOVA_MANAGE[@]}" cell_v2 discover_hosts; }
+
 up_nova() {
     local name
     configure_for_nova nova
@@ -92,19 +95,20 @@ up_nova() {
     await_api nova-api http://controller:8774
     await_api nova-metadata http://controller:8775
     for name in "${NOVA_HOSTS[@]}"; do up_nova_compute "$name"; done
-    for name in "${NOVA_HOSTS[@]}"; do await_process "$name" "${MIRROR[@]}" check_host "$name"; done
-    once nova-hosts "${NOVA_MANAGE[@]}" cell_v2 discover_hosts
+    for name in "${NOVA_HOSTS[@]}"; do await_nova_host "$name"; done
+    once nova-hosts discover_nova_hosts
     mirror flavors
     ready Nova
 }
 
 # A conductor drops the calls that arrive while it shuts down. A host whose heartbeat is dropped waits for the RPC
 # timeout, and is then considered down. Calls that arrive later stay in the queue for the next conductor.
-stop_nova_conductor() {
+stop_nova_conductor() { # stop_nova_conductor [HOST...]
     local name
-    for name in "${NOVA_HOSTS[@]}"; do signal STOP "$name"; done
+    [ $# != 0 ] || set -- "${NOVA_HOSTS[@]}"
+    for name; do signal STOP "$name"; done
     stop nova-conductor
-    for name in "${NOVA_HOSTS[@]}"; do signal CONT "$name"; done
+    for name; do signal CONT "$name"; done
 }
 
 up_cell2() { # optional: a second cell, whose two hosts keep shelved servers, and soft deletion, for tests/takeover
@@ -118,8 +122,8 @@ up_cell2() { # optional: a second cell, whose two hosts keep shelved servers, an
     once nova-cell2-tables "$NOVA_VENV/bin/nova-manage" "${config[@]}" db sync --local_cell
     start nova-conductor2 controller "$NOVA_VENV/bin/nova-conductor" "${config[@]}"
     for name in "${hosts[@]}"; do up_nova_compute "$name" --config-file "$ETC/cell2.conf"; done
-    for name in "${hosts[@]}"; do await_process "$name" "${MIRROR[@]}" check_host "$name"; done
-    once nova-cell2-hosts "${NOVA_MANAGE[@]}" cell_v2 discover_hosts
+    for name in "${hosts[@]}"; do await_nova_host "$name"; done
+    once nova-cell2-hosts discover_nova_hosts
     stop nova-api nova-metadata nova-scheduler # these and the conductor read the list of cells only once
     stop_nova_conductor
     for name in nova-api nova-metadata nova-scheduler nova-conductor; do start $name; done

@@ -88,6 +88,13 @@ stop() { # stop NAME...: with SIGKILL for those that still run after 20 seconds
     done
 }
 
+crash() { # crash NAME: kills it together with its children
+    local parent child
+    parent=$(pid_of "$1") && child=$(pgrep -P "$parent") || return 0
+    kill -KILL "$child" $(pgrep -P "$child") 2>/dev/null || true
+    await has_ended "$1"
+}
+
 await() { # await COMMAND...: repeats it until it succeeds
     local deadline=$((SECONDS + 600))
     until "$@" >/dev/null 2>&1; do

@@ -37,19 +37,19 @@ def main():
     modules += [name for name in suite.modules() if name.startswith("tempest.api.")]
     chosen = [name for name in modules if re.search(arguments.modules, name)]
     with ThreadPoolExecutor(arguments.processes) as pool:
-        list(pool.map(partial(_run, arguments.tests), chosen))
+        list(pool.map(partial(run_module, FOLDER, RESULTS, arguments.tests), chosen))
     return report(read_results(RESULTS), "openstack")
 
 
-def _run(regex, module):
+def run_module(folder, path, regex, module):
     """Run the tests of a module that have not passed, and record each result at once."""
-    results = read_results(RESULTS)
+    results = read_results(path)
     passed = [name for name, row in results.items() if name.startswith(module) and row.status == "success"]
-    environment = guarded(TEMPEST_CONFIG_DIR=FOLDER, OS_TEST_TIMEOUT="1200", NETGUARD_ALLOW=settings.NETWORKS)
+    environment = guarded(TEMPEST_CONFIG_DIR=folder, OS_TEST_TIMEOUT="1200", NETGUARD_ALLOW=settings.NETWORKS)
     command = [PROGRAMS / "python", ROOT / "tests/guests/tempest/run_module.py", module, regex, *passed]
-    with subprocess.Popen(command, cwd=FOLDER, env=environment, stdout=subprocess.PIPE, text=True) as child:
+    with subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True) as child:
         for line in (line for line in child.stdout if line.startswith('{"test"')):
-            record(RESULTS, json.loads(line))
+            record(path, json.loads(line))
     assert child.returncode == 0, f"{module} ended with {child.returncode}"
 
 

@@ -17,12 +17,20 @@ TEMPLATES = [ROOT / f"tests/{folder}/tempest/tempest.conf" for folder in ("suite
 
 
 def configure(folder, *more_templates):
+    """Prepare the cloud in which Kilonova runs QEMU guests."""
     admin, state = User("admin", "admin"), Path(os.environ["KILONOVA_TEST_OPENSTACK"])
     _add_multiattach_type(admin)
-    public = admin.network.get("/networks?name=public")["networks"][0]["id"]
-    _allow_automatic_networks(admin, public)
     kilonova = RawConfigParser(strict=False)
     kilonova.read(state / "etc/kilonova.conf")
+    images = [_image(admin, name, state) for name in ("tiny", "other")]
+    write(folder, [*TEMPLATES, *more_templates], images, kilonova["filter_scheduler"]["enabled_filters"])
+
+
+def write(folder, templates, images, filters):
+    """Write tempest.conf. images: the ids of two. filters: those of the scheduler."""
+    admin, state = User("admin", "admin"), Path(os.environ["KILONOVA_TEST_OPENSTACK"])
+    public = admin.network.get("/networks?name=public")["networks"][0]["id"]
+    _allow_automatic_networks(admin, public)
     (volume_api,) = admin.volume.get("http://controller:8776/")["versions"]
     values = {
         "directory": folder,
@@ -30,19 +38,19 @@ def configure(folder, *more_templates):
         "auth_url": os.environ["OS_AUTH_URL"],
         "ca_file": os.environ["OS_CACERT"],
         "password": os.environ["OS_PASSWORD"],
-        "image": _image(admin, "tiny", state),
-        "other_image": _image(admin, "other", state),
+        "image": images[0],
+        "other_image": images[1],
         "image_file": state / "tiny.qcow2",
         "public": public,
         "fixed": FIXED,
         "newest": format_version(VERSIONS.maximum),
         "oldest_volume": volume_api["min_version"],
         "newest_volume": volume_api["version"],
-        "filters": kilonova["filter_scheduler"]["enabled_filters"],
+        "filters": filters,
         "extensions": ",".join(row["alias"] for row in admin.network.get("/extensions")["extensions"]),
     }
     settings = RawConfigParser()
-    for template in (*TEMPLATES, *more_templates):
+    for template in templates:
         settings.read_string(template.read_text().format(**values))
     (folder / "locks").mkdir(parents=True, exist_ok=True)
     with (folder / "tempest.conf").open("w") as file:

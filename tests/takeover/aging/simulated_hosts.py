@@ -18,12 +18,19 @@ _SIZES = ("vcpus", "memory_mb", "local_gb")
 _SERVER = ("uuid", "hostname", "project_id", "user_id", "vcpus", "memory_mb", "root_gb", "ephemeral_gb")
 
 
-def write(directory, nodes, cell):
-    """Fill an agent's state directory. nodes: rows of Nova's `compute_nodes`. cell: the copy's database."""
+def write(directory, nodes, cell, guests=None):
+    """Fill an agent's state directory.
+
+    nodes: rows of Nova's `compute_nodes`.
+    cell: the copy's database.
+    guests: the servers that have one; by default all.
+    """
     (directory / "nodes.json").write_text(json.dumps([{key: row[key] for key in _NODE + _SIZES} for row in nodes]))
     store = GuestStore(str(directory / "guests.db"), "off")
     for node in nodes:
         for row in cell.select("instances", host=node["host"], deleted=0):
+            if guests is not None and row["uuid"] not in guests:
+                continue
             spec = _build_spec(row, cell.select("block_device_mapping", instance_uuid=row["uuid"]))
             store.put(Guest(node["host"], spec, row["power_state"] or 1, 1, "2017-03-01T10:00:00.000000"))
     store.close()
