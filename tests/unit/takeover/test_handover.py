@@ -10,6 +10,7 @@ import pytest
 from kilonova.cmd.takeover import deployments
 from kilonova.core import clock
 from kilonova.db import api_schema, cell_schema
+from kilonova.db.queries import host_recoveries
 from kilonova.takeover.brokers import Brokers
 from kilonova.takeover.gradual.handover.command import Command
 from kilonova.virt.libvirt.nova.host_report import HostReport
@@ -165,6 +166,10 @@ def test_a_host_stays_with_its_side_if_something_stands_in_the_way(cloud):
     assert "release` has ended with 1" in cloud.list_problems("nova", HOST)
     assert (cloud.list_owners(HOST), cloud.kilonova.sql("cell1", status)) == ({None}, [(True, "fan")])
     cloud.admin.ok("PUT", f"/servers/{server}/tags/new")
+    with cloud.sides.list_hosts()[HOST][1].database.write() as connection:
+        event = host_recoveries.Event(now := clock.utcnow(), "suspected", "It is silent.", None)
+        host_recoveries.add(connection, host_recoveries.Recovery(NEW, HOST, now, 0, event.status, (event,)))
+    assert cloud.list_problems("nova", HOST) == "It has a recovery that is suspected."
     assert "no compute service on nowhere" in cloud.run("handover", "to-nova", "nowhere", code=1)
     assert "Hand its hosts back" in cloud.run("export", "nova", "--into", cloud.nova.file, "--dry-run", code=1)
 

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from kilonova.cells.cell_databases import Cell
 from kilonova.core import owners
 from kilonova.db import cell_schema
-from kilonova.db.queries import build_requests, reconciliation, takeover
+from kilonova.db.queries import build_requests, host_recoveries, reconciliation, takeover
 from kilonova.db.queries.migrations import UNDER_WAY
 from kilonova.db.queries.workflows.journal_statements import HELD, LIVE
 from kilonova.sql.connection import Connection
@@ -58,6 +58,7 @@ def hand_back(command: Command, host: str, cell: Cell) -> None:
     with sides.lock(cell.database) as connection:
         ownership.set_host(connection, host, owners.LEAVING)
     settling.await_schedulers()
+    _require_no_recovery(cell, host)  # none begins any more
     command.await_placed(host, unplaced)
     command.await_tasks(host, partial(_freeze, sides, cell, host))
     service = settling.read_service(cell, host)
@@ -115,12 +116,22 @@ def _check(command: Command, host: str, cell: Cell) -> None:
         raise Blocked(kinds.HOST.of(subject, "Nova has another service of this name.", "Delete that in Nova."))
     if service.forced_down:
         raise Blocked(kinds.HOST.of(subject, "Its service is forced down.", "End its evacuations, and unset that."))
+    _require_no_recovery(cell, host)
     with cell.database.read() as connection:
         resized = [uuid for uuid, status in connection.execute(_MOVES, {"b_host": host}) if status == "finished"]
     require_none([kinds.RESIZE.of(f"server {uuid}", "Its resize is not confirmed.") for uuid in resized])
     _check_servers(command, host, cell)
     if service.owner is None:
         command.run_on_host(host, "check-release")
+
+
+def _require_no_recovery(cell: Cell, host: str) -> None:
+    """Raise Blocked if Kilonova may yet fence the host."""
+    with cell.database.read() as connection:
+        latest = host_recoveries.find_latest(connection, host)
+    if latest and latest.status in host_recoveries.OPEN:
+        remedy = "Let it end, or run `kilonova ha cancel`."
+        raise Blocked(kinds.HOST.of(f"host {host}", f"It has a recovery that is {latest.status}.", remedy))
 
 
 def _check_servers(command: Command, host: str, cell: Cell) -> None:
