@@ -56,3 +56,12 @@ def test_a_tap_that_would_outlast_its_guest_is_an_obstacle_until_that_is_inactiv
     assert release.find_obstacles(added_later)[1] == []
     release.release(added_later)
     assert_libvirt_would_create_the_tap(added_later, domain, *spec.vifs)
+
+
+def test_a_suspended_guest_gets_back_the_tap_that_libvirt_has_deleted(hosts, takeover):
+    (domain,) = takeover.boot(spec := hosts.guest(vifs=(hosts.port(),)))
+    domain.managedSave()
+    takeover.host.run(["ip", "link", "delete", takeover.host.get_tap_name(spec.vifs[0].id)])
+    release.release(takeover.host)
+    domain.create()
+    assert domain.isActive()

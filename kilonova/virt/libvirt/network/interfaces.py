@@ -77,6 +77,14 @@ def delete_bridged_taps(host: Hypervisor, vifs: Collection[Vif]) -> None:
             host.run(["ip", "link", "delete", tap])
 
 
+def restore_taps(host: Hypervisor, spec: GuestSpec) -> None:
+    """Create the taps that libvirt has deleted, and with which a suspended guest resumes. Nova plugs none for that."""
+    for vif in spec.vifs:
+        is_needed = bindings.has_tap(vif) and not bindings.find_bridge_for_libvirt(host, vif, for_nova=True)
+        if is_needed and host.get_tap_name(vif.id) not in _list_links(host):
+            plug(host, spec, vif)
+
+
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
     """Disconnect a guest's ports and delete their taps, except for the ports in `keep`.
 

@@ -101,6 +101,8 @@ def release(host: Hypervisor) -> None:
             _convert_tpm(host, domain, record.spec)
             nova_definitions.convert(host, domain, for_nova=True)
             interfaces.delete_bridged_taps(host, record.spec.vifs)
+        if domain.hasManagedSaveImage():
+            interfaces.restore_taps(host, record.spec)
         if _has_relative_base(directory):
             as_root.grant_access(directory.root_disk)
             base = image_cache.get_path(host, str(image_cache.get_backing_name(directory.root_disk)))
