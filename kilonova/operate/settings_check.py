@@ -21,6 +21,7 @@ from kilonova.conf.errors import ConfigError
 from kilonova.conf.load import load
 from kilonova.conf.review import Finding, Result, Review, review
 from kilonova.conf.settings import read_settings
+from kilonova.conf.takeover_settings import TakeoverSettings
 from kilonova.conf.unsupported_options import PROCESSES
 from kilonova.consoleproxy import settings as consoleproxy
 from kilonova.core import log, log_config
@@ -78,6 +79,7 @@ def check_settings(conf: Any, placement: Any, services: Collection[str], driver:
         (("agent",), lambda: find_factory(driver)),
         (("agent",), lambda: _check_agent(conf, driver)),
         (("agent",), lambda: driver == "libvirt.LibvirtDriver" and LibvirtSettings.from_conf(conf)),
+        (("api", "metadata"), lambda: _check_takeover(conf)),
         (("api",), lambda: Policy(load_compute_rules(), conf)),
         (("placement",), lambda: policy.make_policy(app.OPS, placement)),
         (("metadata", "conductor"), lambda: metadata.from_conf(conf)),
@@ -115,6 +117,11 @@ def _check_agent(conf: Any, driver: str) -> None:
         return
     layout, size = SimulatedSettings.from_conf(conf).hardware, conf.simulated
     hardware.check_host(build_state(layout, size.vcpus, size.memory_mb, size.local_gb), settings)
+
+
+def _check_takeover(conf: Any) -> None:
+    if conf.takeover.nova_api_url or conf.takeover.nova_config_file or conf.takeover.new_servers:
+        TakeoverSettings.from_conf(conf).load_novas()
 
 
 def _check_tls(conf: Any) -> SSLContext | None:

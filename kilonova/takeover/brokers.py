@@ -29,9 +29,11 @@ class Brokers:
     copy: Target | None
     use_mappings: bool
 
-    def fetch(self, warnings: list[str], cell: NovaCell, hosts: Sequence[str]) -> Iterator[bytes]:
+    def fetch(
+        self, warnings: list[str], cell: NovaCell, hosts: Sequence[str], *, only_ours: bool = False
+    ) -> Iterator[bytes]:
         """Yield the reports of a cell's hosts, and add a warning for each broker that cannot be read."""
-        for conf, url in self._list_distinct(cell):
+        for conf, url in (row for row in self._list_distinct(cell) if row[0] is self.ours or not only_ours):
             with _warning(warnings, "The checks of hosts cannot be read"):
                 from kilonova.bus import host_reports
 

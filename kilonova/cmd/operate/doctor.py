@@ -163,6 +163,10 @@ def _check_deployment(report: Report, arguments: argparse.Namespace) -> None:
     hosts = tuple(arguments.hosts or ())
     boot = BootOptions(arguments.image, arguments.flavor, arguments.network, seconds, arguments.volume_type, hosts)
     run_checks(report, conf, placement if has_placement else None, boot if arguments.boot else None)
+    if conf.takeover.nova_api_url and conf.api_database.connection:
+        from kilonova.cmd.takeover import handover
+
+        report.check("shared cloud", "kilonova import status", lambda: handover.check_health(conf), optional=True)
 
 
 def _print_finding(finding: Finding) -> None:

@@ -81,11 +81,32 @@ def create_command(sides: Sides, **options: Any) -> Command:
     return Command(sides, brokers, connect, lambda line: print_notice(to_printable(line)), **options)
 
 
+def check_health(conf: Any) -> str:
+    """Make the check of `kilonova doctor`, and return nothing unless the cloud is shared. Raises CheckWarning."""
+    from kilonova.db.queries import takeover
+    from kilonova.operate.doctor.report import CheckWarning
+    from kilonova.takeover.gradual import state, status
+
+    with deployments.open_kilonova(conf) as cells:
+        if takeover.get_phase(cells.api) != takeover.SHARED:
+            return ""
+        with open_sides(conf, cells) as sides:
+            problems = ["A handover has not ended."] * bool(state.list_handovers(cells.api)) + status.list_problems(
+                sides
+            )
+    if problems:
+        raise CheckWarning("\n".join(problems))
+    return "Both sides run, without a conflict"
+
+
 def _start(arguments: argparse.Namespace) -> int:
     from kilonova.cmd.takeover.copier import Copier
     from kilonova.takeover.gradual.handover import start
+    from kilonova.takeover.importing import cell_creation
 
     conf = deployments.load(arguments.config_file)
+    if not cell_creation.has_tables(deployments.get_api_url(conf)):
+        raise BadConfiguration(start.NO_COPY)
     with deployments.open_kilonova(conf) as cells, open_sides(conf, cells) as sides:
         files = {"config_file": list(sides.settings.nova_files), "into": arguments.config_file}
         copier = Copier(argparse.Namespace(**files, cell_database=[], use_cell_mappings=True), sides.nova_conf, conf)
@@ -109,8 +130,16 @@ def _hand_over(side: str, arguments: argparse.Namespace) -> int:
             sides, timeout=arguments.timeout, dry_run=arguments.dry_run, overwrite=arguments.overwrite
         )
         chosen = hosts.select(sides, arguments.hosts, arguments.aggregate) + [state.HOSTLESS] * arguments.hostless
-        done = hosts.run(command, chosen, side, records_only=arguments.records_only)
-        step = status.find_next_step(sides, list_options(arguments)) if state.list_handovers(cells.api) else None
+
+        def find_step() -> tuple[str, str] | None:
+            return status.find_next_step(sides, list_options(arguments)) if state.list_handovers(cells.api) else None
+
+        try:
+            done = hosts.run(command, chosen, side, records_only=arguments.records_only)
+        except KeyboardInterrupt:
+            print_notice(to_printable(" ".join(("It was interrupted.", *(find_step() or ())))))
+            raise
+        step = find_step()
     report, title = command.report, "Converted" if side == "nova" else "Repaired"
     conclusion = _conclude(arguments, side, done) + (
         f" Obstacles: {len(report.obstacles)}." if report.obstacles else ""
@@ -125,7 +154,7 @@ def list_options(arguments: argparse.Namespace) -> list[str]:
 
 
 def _conclude(arguments: argparse.Namespace, side: str, done: list[str]) -> str:
-    from kilonova.takeover.gradual.settings import NAMES
+    from kilonova.takeover.gradual.side_names import NAMES
     from kilonova.takeover.next_step import list_names
 
     names = list_names([host or "the servers without a host" for host in done])

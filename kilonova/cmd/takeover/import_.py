@@ -23,7 +23,7 @@ _PHASES: Final = {
     None: "Nothing has been imported.",
     "copying": "Nova runs the cloud, and Kilonova's databases are a read-only copy.",
     "switched": "Kilonova runs the cloud. Reconcilers only report until `kilonova import finish`.",
-    "shared": "Nova and Kilonova share the cloud, and Kilonova's API is in front of both.",
+    "shared": "Nova and Kilonova share the cloud.",
     "finished": "Kilonova runs the cloud, and the takeover is finished.",
     "exported": "The cloud was given back to Nova, and Kilonova's services do not start.",
 }

@@ -14,6 +14,8 @@ LOG = logging.getLogger(__name__)
 
 FORWARDED: Final = "X-Kilonova-Forwarded"
 """The header by which a front recognizes its own requests, if a URL of Nova leads back to it."""
+PROBE: Final = "X-Kilonova-Probe"
+"""The header of a request to which only a front responds with 204."""
 
 
 class NovaUnavailable(Unavailable):

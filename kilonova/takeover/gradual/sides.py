@@ -10,7 +10,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.cells.cell_databases import Cell, Cells
-from kilonova.conf.load import load
+from kilonova.conf.takeover_settings import TakeoverSettings
 from kilonova.db.api_schema import takeover as phases
 from kilonova.db.queries import services, takeover
 from kilonova.db.queries.hosts import COMPUTE
@@ -20,7 +20,6 @@ from kilonova.sql.engine import Database
 from kilonova.takeover import records
 from kilonova.takeover.gradual.nova_api import NovaApi
 from kilonova.takeover.gradual.nova_databases import NovaDatabases
-from kilonova.takeover.gradual.settings import Settings
 from kilonova.takeover.problems import TakeoverRefused
 from kilonova.takeover.source import NovaCell, NovaSource, NovaUrls
 from kilonova.wiring.service_users import ServiceUsers
@@ -34,8 +33,8 @@ class Sides:
     """Kilonova's databases, and Nova's databases and API. Raises ConfigError and TakeoverRefused."""
 
     def __init__(self, conf: Any, cells: Cells) -> None:
-        self.conf, self.cells, self.settings = conf, cells, Settings.from_conf(conf)
-        self.nova_conf = load(self.settings.nova_files, warn=False)
+        self.conf, self.cells, self.settings = conf, cells, TakeoverSettings.from_conf(conf)
+        self.nova_conf = self.settings.load_novas()
         self.databases = NovaDatabases(NovaUrls.from_conf(self.nova_conf, {}, use_mappings=True))
         users = ServiceUsers(conf)
         self.nova = NovaApi(self.settings.api_url, users.create_transport("takeover"), users.get_tokens())

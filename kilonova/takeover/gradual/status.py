@@ -5,21 +5,17 @@ from __future__ import annotations
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from datetime import datetime
-from typing import Final
 
 import sqlalchemy as sa
 
-from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 from kilonova.core.humanize import format_count
 from kilonova.core.owners import NOVA
 from kilonova.db.cell_schema import instances
-from kilonova.takeover.gradual import conflicts, state
-from kilonova.takeover.gradual.settings import KILONOVA, NAMES, get_other, get_side
+from kilonova.takeover.gradual import conflicts, health, state
+from kilonova.takeover.gradual.side_names import KILONOVA, NAMES, get_other, get_side
 from kilonova.takeover.gradual.sides import Sides
 
-_MAX_LAG_SECONDS: Final = 30
 _I = instances.c
 _COUNTS = sa.select(_I.host, _I.owner, sa.func.count()).where(_I.deleted == sa.false()).group_by(_I.host, _I.owner)
 
@@ -39,13 +35,20 @@ def describe(sides: Sides) -> Iterator[str]:
     yield "Servers without a host: " + ", ".join(
         f"{name} {counts[state.HOSTLESS, side]}" for side, name in NAMES.items()
     )
-    copied_at = datetime.fromisoformat(state.get_lease(sides.cells.api, state.FOLLOWER).saved["copied_at"])
-    if (lag := (clock.utcnow() - copied_at).total_seconds()) > _MAX_LAG_SECONDS:
-        yield f"The copy of Nova's side is {lag:.0f} seconds old. Start Kilonova's API, or read its log."
+    yield from list_problems(sides)
+
+
+def list_problems(sides: Sides) -> list[str]:
+    """Return the services that fail, the options that do not fit, and the conflicts, each with its remedy."""
     try:
-        yield from (f"Conflict: {row.subject}: {row.problem} {row.remedy}" for row in conflicts.find(sides))
+        found = [("Problem", row) for row in health.check_all(sides, list(sides.cells))]
+        found += [("Conflict", row) for row in conflicts.find(sides)]
     except KilonovaError as error:
-        yield f"Nova's databases were not checked for conflicts: {error.text}"
+        return [f"Problem: Nova's side cannot be checked. {error.text}"]
+    return [
+        *(f"{kind}: {row.subject}: {row.problem} {row.remedy}" for kind, row in found),
+        *health.list_warnings(sides),
+    ]
 
 
 def find_next_step(sides: Sides, options: Sequence[str]) -> tuple[str, str]:
@@ -60,6 +63,11 @@ def find_next_step(sides: Sides, options: Sequence[str]) -> tuple[str, str]:
             return "Nova's side refuses changes. Unless this command runs, repeat it:", finish
         text = "Servers refuse changes during a handover. Unless its command runs,"
         return f"{text} turn it back with `to-{get_other(side)}`, or repeat it:", to(side, host)
+    if any(health.check_front(sides)):
+        return (
+            "Put Kilonova's API and metadata service in the place of Nova's, and start its conductors and schedulers.",
+            "",
+        )
     if hosts := sorted(host for host, (service, _) in sides.list_hosts().items() if service.owner == NOVA):
-        return "Hand a host over, first with --dry-run:", to(KILONOVA, hosts[0])
+        return "Remove any problems above, and hand a host over, first with --dry-run:", to(KILONOVA, hosts[0])
     return "Nova has no host left. End the takeover, after which only an export leads back:", finish

@@ -5,7 +5,6 @@ The steps on hosts and Nova's API only change the rows that the real ones would.
 
 import json
 import re
-import subprocess
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 from unittest import mock
@@ -13,14 +12,14 @@ from unittest import mock
 from kilonova.clients.rest import TransportError
 from kilonova.cmd.takeover import deployments
 from kilonova.core import clock
-from kilonova.db.queries import hosts
+from kilonova.db.queries import hosts, services
 from kilonova.http.noauth import NoAuth
 from kilonova.http.transport import WsgiTransport
 from kilonova.takeover.brokers import Brokers
-from kilonova.takeover.gradual import nova_api
+from kilonova.takeover.gradual import nova_api, state
 from kilonova.takeover.gradual.following import follower
 from kilonova.takeover.gradual.front import compute_front
-from kilonova.takeover.gradual.handover import settling
+from kilonova.takeover.gradual.handover import host_command, settling
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.wiring import compute_api
 from kilonova.wiring.region_connections import open_region
@@ -31,6 +30,7 @@ from tests.takeover import recorded
 from tests.takeover.offline import CELLS, Kilonova, Nova, run
 
 NOVA_URL = "http://nova.invalid"
+_WORKERS = ("conductor", "scheduler")
 _OPTIONS = f"""[takeover]
 nova_api_url = {NOVA_URL}/v2.1
 nova_metadata_url = {NOVA_URL}:8775
@@ -56,7 +56,7 @@ class OfflineCloud:
         self.listening = {host for (host,) in nova.sql("nova", "SELECT host FROM services")}
         for owner, name, replacement in (
             (settling, "CHECK_EVERY", 0),
-            (subprocess, "run", self._run_step),
+            (host_command, "run", self._run_step),
             (nova_api.NovaApi, "call", self._call),
             (Brokers, "list_running", lambda _, _warnings, _cell, names: self.listening.intersection(names)),
             (Brokers, "purge", lambda _, _cell, host: self.steps.append((host, "purge"))),
@@ -90,7 +90,16 @@ class OfflineCloud:
     def follow(self):
         follower.copy_changes(self.sides, clock.utcnow())
 
+    def send_heartbeats(self):
+        """Let the control planes of both sides seem to run."""
+        now = clock.utcnow()
+        self._update_services("last_seen_up = :now WHERE topic = 'conductor'", now=str(now.replace(microsecond=0)))
+        state.take_lease(self.sides.cells.api, state.FOLLOWER, "front", 60, {"copied_at": now.isoformat()})
+        for cell in self.sides.cells:
+            services.register_own(cell.database, "controller", {f"nova-{name}": name for name in _WORKERS}, 1)
+
     def hand_to(self, side, *words, code=0):
+        self.send_heartbeats()
         return json.loads(self.run("handover", f"to-{side}", "-f", "json", *words, code=code))
 
     def list_problems(self, side, *words):
@@ -106,11 +115,11 @@ class OfflineCloud:
         statement = "SELECT uuid FROM instances WHERE host = :host AND deleted = 0 AND vm_state = 'active' ORDER BY id"
         return [uuid for (uuid,) in self.nova.sql("nova", statement, host=host)]
 
-    def _run_step(self, words, **_options):
+    def _run_step(self, words, _timeout):
         _, host, step = words
         self.steps.append((host, step))
         if step == self.failing:
-            return SimpleNamespace(returncode=1)
+            return host_command.Failure("has ended with 1.")
         if step == "stop-nova":
             self.listening.discard(host)
         elif step == "start-nova":
@@ -118,7 +127,7 @@ class OfflineCloud:
             self._update_services("report_count = report_count + 1 WHERE host = :host", host=host)
         elif step == "start-agent":
             hosts.assign_to_offline_agent(self.sides.list_hosts()[host][1].database, host, [host], clock.utcnow())
-        return SimpleNamespace(returncode=0)
+        return None
 
     def _update_services(self, text, **values):
         for database in ("nova", "nova_cell2"):

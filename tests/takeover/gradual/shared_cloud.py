@@ -5,7 +5,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from tests.openstack.access import ETC, control
+from tests.openstack.access import ETC, control, wait_long
 from tests.takeover.deployment import NOVA_PORTS, ROOT, SPARE_PORTS, Kilonova, run, sql
 
 NAME = "shared"
@@ -44,6 +44,7 @@ host_command = {shlex.join(map(str, _FAKE_HOSTS if fake_hosts else _LIBVIRT_HOST
         control("start", "nova-conductor")
         self.start_apis(NOVA_PORTS)
         self.start_workers()
+        wait_long(lambda: "Problem" not in self.show_status(), explain=self.show_status)
 
     def list_words(self, side, *words):
         return ["handover", f"to-{side}", "--config-file", self.file, "-f", "json", *words]

@@ -81,7 +81,8 @@ def hand(cloud, side, host, running):
 
 
 def test_one_host_goes_over_back_and_over_again_and_then_the_other(project):
-    kept, doomed = boot_on(project, "host1", ["disks", "plain"])
+    kept, doomed, suspended = boot_on(project, "host1", ["disks", "plain", "plain"])
+    suspended.server.act("suspend", then="SUSPENDED")
     (other,) = boot_on(project, "host2", ["volume"])
     volume = project.new_volume()
     cloud = SharedCloud(fake_hosts=False)
@@ -100,6 +101,8 @@ def test_one_host_goes_over_back_and_over_again_and_then_the_other(project):
     other.operate("hard_reboot")
 
     hand(cloud, "nova", "host1", running := [kept, born, other])
+    suspended.operate("resume")
+    suspended.server.delete()
     assert born.server.read(born.server.disk_of(volume)) == "written with Kilonova"
     born.server.detach(volume)
     born.operate("migrate_live", "migrate_live")

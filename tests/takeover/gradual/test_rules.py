@@ -117,7 +117,7 @@ def test_neutrons_events_reach_both_sides_also_during_a_handover(api, shared):
     wait_long(lambda: not any(row["addresses"] for row in api.compute.get("/servers/detail")["servers"]), seconds=30)
 
 
-def test_kilonovas_side_works_and_novas_can_be_read_while_novas_apis_are_down(api):
+def test_kilonovas_side_works_and_novas_can_be_read_while_novas_apis_are_down(api, shared):
     ours, novas = create_on_both(api)
     assert [read_metadata(api, server)["name"] for server in (ours, novas)] == list(FLAVORS)
     control("stop", "private-api", "private-metadata")
@@ -125,6 +125,7 @@ def test_kilonovas_side_works_and_novas_can_be_read_while_novas_apis_are_down(ap
         api.act(ours, {"reboot": {"type": "HARD"}}, "ACTIVE")
         api.create("another", flavorRef="84")
         assert (api.show(novas)["status"], read_metadata(api, novas)["uuid"]) == ("ACTIVE", novas)
+        assert "Problem: Nova's API" in shared.show_status()
         response = api.compute.send("DELETE", f"/servers/{novas}")
         assert (response.status_code, "Retry-After" in response.headers) == (503, True)
         api.admin.network.delete(f"/ports/{list_ports(api, novas)[0]}")

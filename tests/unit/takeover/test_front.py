@@ -6,12 +6,10 @@ from uuid import uuid4
 import pytest
 
 from kilonova.clients.rest import TransportError
-from kilonova.conf.errors import ConfigError
-from kilonova.conf.load import load
+from kilonova.operate.settings_check import review_files
 from kilonova.takeover.gradual import state
 from kilonova.takeover.gradual.following.follower import Follower
 from kilonova.takeover.gradual.front import events
-from kilonova.takeover.gradual.settings import Settings
 from tests.support.waiting import wait_until
 from tests.takeover.gradual.offline_cloud import NOVA_URL, open_cloud
 
@@ -59,6 +57,7 @@ def test_each_request_goes_to_the_side_of_its_server_and_lists_have_its_result(c
     assert admin.get(f"/servers/{novas}")["server"]["name"] == "changed"
     admin.ok("PUT", f"/servers/{ours}/tags/new")
     assert admin.status("GET", "/servers", X_Kilonova_Forwarded="true") == 503
+    assert admin.transport.send("GET", "http://front/v2.1", {"X-Kilonova-Probe": "true"}, None)[0] == 204
 
 
 @pytest.mark.postgresql
@@ -116,6 +115,7 @@ def test_the_follower_copies_what_nova_changes_on_its_side_only(cloud):
     cloud.nova.archive(archived)
     cloud.nova.sql("nova_api", "UPDATE flavors SET description = 'new' WHERE flavorid = '1'")
     cloud.nova.sql("nova", "UPDATE services SET forced_down = 1")
+    cloud.kilonova.sql("api", "UPDATE nova_leases SET expires_at = '2000-01-01'")
     follower = Follower(cloud.sides, partial(events.deliver_kept, cloud.sides, cloud.api))
     follower.periodic.start()
     try:
@@ -137,11 +137,14 @@ def test_the_follower_copies_what_nova_changes_on_its_side_only(cloud):
         ("new_servers = both", "is not `nova|kilonova"),
         ("nova_api_url = controller:18774", "must be an address"),
         ("nova_metadata_url =", "must be an address"),
+        ("new_servers = kilonova project=demo", "looks like a name"),
+        ("nova_config_file = /nowhere.conf", "nova_config_file cannot be used"),
         ("host_command = a 'b", "cannot be split"),
     ],
 )
-def test_a_wrong_option_is_refused(tmp_path, line, error):
-    usual = "nova_config_file = nova.conf\nnova_api_url = http://a\nnova_metadata_url = http://b"
+def test_a_wrong_option_fails_the_check_of_the_file(tmp_path, line, error):
+    (tmp_path / "nova.conf").touch()
+    usual = f"nova_config_file = {tmp_path}/nova.conf\nnova_api_url = http://a\nnova_metadata_url = http://b"
     (file := tmp_path / "kilonova.conf").write_text(f"[takeover]\n{usual}\n{line}\n")
-    with pytest.raises(ConfigError, match=error):
-        Settings.from_conf(load([file], warn=False))
+    review = review_files([file], ["api"])
+    assert error in "".join(review.warnings if "demo" in line else review.errors)

@@ -3,15 +3,18 @@
 import json
 from dataclasses import replace
 from itertools import count, repeat
+from pathlib import Path
 
 import msgspec
 import pytest
 
-from kilonova.cmd.takeover import deployments
+from kilonova.cmd.takeover import deployments, handover
 from kilonova.core import clock
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import host_recoveries
+from kilonova.operate.doctor.report import CheckWarning
 from kilonova.takeover.brokers import Brokers
+from kilonova.takeover.gradual.handover import host_command
 from kilonova.takeover.gradual.handover.command import Command
 from kilonova.virt.libvirt.nova.host_report import HostReport
 from kilonova.virt.libvirt.settings import LibvirtSettings
@@ -138,7 +141,10 @@ def test_a_command_that_dies_at_any_step_can_be_repeated_or_turned_back(cloud, s
 
 
 def test_a_host_stays_with_its_side_if_something_stands_in_the_way(cloud):
-    server = cloud.list_servers(HOST)[0]
+    server, printed = cloud.list_servers(HOST)[0], cloud.run("handover", "to-kilonova", HOST, code=1)
+    for subject in ("Kilonova's API", "Kilonova's scheduler", "Kilonova's conductor of cell1", "Nova's conductor"):
+        assert subject in printed
+    assert (cloud.steps, "Next: Put Kilonova's API" in cloud.run("import", "status")) == ([], True)
     cloud.limit = 10
     assert "Nova enforces quotas" in cloud.list_problems("kilonova", HOST)
     cloud.limit = -1
@@ -213,13 +219,14 @@ def test_a_host_with_libvirt_needs_a_new_check_and_neighbours_that_keep_its_imag
     settings = LibvirtSettings.from_conf(deployments.load([cloud.nova.file]))
     removing, times = {HOST: False, OTHER: True}, repeat(clock.utcnow())
 
-    def fetch(_brokers, _warnings, _cell, hosts):
+    def fetch(_brokers, _warnings, _cell, hosts, only_ours):
+        assert only_ours == (hosts == [HOST])
         for host in hosts:
             own = replace(settings, remove_unused_base_images=removing[host])
             yield msgspec.json.encode(HostReport(host, next(times), settings=own, storage_users=(HOST, OTHER, "gone")))
 
     monkeypatch.setattr(Brokers, "fetch", fetch)
-    assert cloud.list_problems("kilonova", HOST) == "Its check has sent no result."
+    assert cloud.list_problems("kilonova", HOST) == "Its check has sent no result to Kilonova's broker."
     times = iter(clock.utcnow, None)
     assert cloud.list_problems("kilonova", HOST).endswith(f"may delete cached images on {OTHER}.")
     removing[OTHER] = False
@@ -235,6 +242,8 @@ def test_what_nova_does_to_kilonovas_side_is_reported_and_not_copied(cloud):
     assert cloud.admin.get(f"/servers/{server}")["server"]["status"] == "ACTIVE"
     assert f"server {server}: It is Kilonova's, and Nova has deleted it" in (status := cloud.run("import", "status"))
     assert "Its service is enabled in Nova" in status
+    with pytest.raises(CheckWarning, match="Nova has deleted it"):
+        handover.check_health(cloud.sides.conf)
     assert "Nova has deleted it" in cloud.list_problems("nova", HOST)
 
     cloud.hand_to("nova", HOST, "--records-only", "--overwrite")
@@ -267,3 +276,11 @@ def test_sharing_needs_a_comparison_and_a_database_server(tmp_path):
     with open_cloud(tmp_path, "sqlite") as cloud:
         cloud.kilonova.copy(cloud.nova)
         assert "needs PostgreSQL or MariaDB" in cloud.run("handover", "start", code=1)
+
+
+def test_a_step_that_hangs_is_killed_with_its_children(tmp_path):
+    failure = host_command.run(["sh", "-c", "sleep 600 & echo $!; echo stuck; wait"], 1)
+    assert (failure.result, failure.output[1]) == ("has not ended within 1 seconds.", "stuck")
+    state = Path(f"/proc/{failure.output[0]}/stat")
+    wait_until(lambda: not state.exists() or ") Z " in state.read_text())
+    assert "cannot be run" in host_command.run([str(tmp_path / "missing")], 1).result

@@ -11,13 +11,13 @@ from kilonova.db.queries import takeover
 from kilonova.sql.engine import Database
 from kilonova.sql.transient_errors import to_try_again
 from kilonova.takeover.gradual import state
-from kilonova.takeover.gradual.nova_api import FORWARDED, NovaUnavailable
+from kilonova.takeover.gradual.nova_api import FORWARDED, PROBE, NovaUnavailable
 from kilonova.wiring.process_components import send_error
 
 LOG = logging.getLogger(__name__)
 
 _CACHE_SECONDS: Final = 1.0
-_FORWARDED_KEY: Final = "HTTP_" + FORWARDED.upper().replace("-", "_")
+_FORWARDED_KEY, _PROBE_KEY = ("HTTP_" + name.upper().replace("-", "_") for name in (FORWARDED, PROBE))
 
 
 class Activity:
@@ -45,8 +45,11 @@ class Activity:
         self._phase, self._expires_at = phase, clock.monotonic() + _CACHE_SECONDS
 
 
-def refuse_loop(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes] | None:
-    """Respond with 503 if a front has sent this request."""
+def respond_to_own(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes] | None:
+    """Respond to a probe, and with 503 to a request that a front has sent."""
+    if _PROBE_KEY in environ:
+        start_response("204 No Content", [])
+        return (b"",)
     if _FORWARDED_KEY not in environ:
         return None
     LOG.error("A request for Nova has come back: a URL in [takeover] leads to Kilonova")

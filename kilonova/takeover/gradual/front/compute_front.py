@@ -14,7 +14,7 @@ from kilonova.http.read_only import WsgiApp
 from kilonova.http.versions import Version, VersionUnsupported, format_version, parse
 from kilonova.takeover.gradual.following.follower import Follower
 from kilonova.takeover.gradual.front import events, hosts, new_servers, servers, shared_resources
-from kilonova.takeover.gradual.front.activity import Activity, refuse_loop
+from kilonova.takeover.gradual.front.activity import Activity, respond_to_own
 from kilonova.takeover.gradual.sides import Sides
 
 Route = Callable[[Sides, AnyRequest], RawResponse | None]
@@ -82,8 +82,8 @@ def build(app: WsgiApp, sides: Sides) -> WsgiApp:
     def front(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if not activity.is_shared(now=environ["REQUEST_METHOD"] in _WRITES):
             return app(environ, start_response)
-        if refusal := refuse_loop(environ, start_response):
-            return refusal
+        if own := respond_to_own(environ, start_response):
+            return own
         newest = min(VERSIONS.maximum, parse(activity.version) if activity.version else VERSIONS.maximum)
         environ[INTERCEPT] = partial(intercept, newest)
         if VERSIONS.get_requested(environ) == "latest":

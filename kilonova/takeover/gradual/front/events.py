@@ -25,7 +25,7 @@ from kilonova.takeover.gradual import state
 from kilonova.takeover.gradual.front import routing
 from kilonova.takeover.gradual.front.forwarding import forward
 from kilonova.takeover.gradual.open_requests import OpenRequest
-from kilonova.takeover.gradual.settings import KILONOVA, get_side
+from kilonova.takeover.gradual.side_names import KILONOVA, get_side
 from kilonova.takeover.gradual.sides import Sides
 
 Event = dict[str, Any]

@@ -15,7 +15,7 @@ from kilonova.http.error_format import REASONS
 from kilonova.http.read_only import WsgiApp
 from kilonova.http.transport import RawResponse
 from kilonova.takeover.gradual.front import routing
-from kilonova.takeover.gradual.front.activity import Activity, refuse_loop
+from kilonova.takeover.gradual.front.activity import Activity, respond_to_own
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.wiring.process_components import send_error
 
@@ -44,8 +44,8 @@ def build(app: WsgiApp, api: ApiContext, sides: Sides) -> WsgiApp:
         uuid, is_post = environ.get("HTTP_X_INSTANCE_ID", ""), environ["REQUEST_METHOD"] == "POST"
         if not (activity.is_shared(now=is_post) and ids.is_uuid_like(uuid)):
             return app(environ, start_response)
-        if refusal := refuse_loop(environ, start_response):
-            return refusal
+        if own := respond_to_own(environ, start_response):
+            return own
         try:
             response = (_change if is_post else _read)(sides, api, environ, ids.canonical_uuid(uuid))
         except Unavailable as error:

@@ -19,7 +19,7 @@ from kilonova.http.app import App, RawResponse
 from kilonova.http.operation import AnyRequest
 from kilonova.takeover.gradual import state
 from kilonova.takeover.gradual.open_requests import OpenRequest
-from kilonova.takeover.gradual.settings import get_side
+from kilonova.takeover.gradual.side_names import get_side
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.takeover.gradual.state import Handover
 

@@ -25,7 +25,7 @@ from kilonova.takeover.gradual.front.forwarding import forward
 from kilonova.takeover.gradual.front.routing import BeingHandedOver, OtherSide
 from kilonova.takeover.gradual.nova_api import NovaUnavailable
 from kilonova.takeover.gradual.open_requests import OpenRequest
-from kilonova.takeover.gradual.settings import NAMES, get_other, get_side
+from kilonova.takeover.gradual.side_names import NAMES, get_other, get_side
 from kilonova.takeover.gradual.sides import Sides
 
 _MOVES: Final = ("evacuate", "migrate", "os-migrateLive", "unshelve")
@@ -153,7 +153,8 @@ def _check_destination(request: AnyRequest, handovers: dict[str, state.Handover]
         usable = {get_side(row.owner) for row in routing.list_usable(api, handovers) if row.host != left}
         if usable == {get_other(side)} and not handovers and server.vm_state != states.SHELVED:
             reason = f"{NAMES[side]} runs this server, and only {NAMES[get_other(side)]} has a host for it."
-            raise OtherSide(reason=f"{reason} {_CANNOT_MOVE} An administrator must hand a host or the server over.")
+            what = "a host" if server.host else "it with the option --hostless"
+            raise OtherSide(reason=f"{reason} {_CANNOT_MOVE} An administrator must first hand over {what}.")
 
 
 def _check_for_nova(sides: Sides, request: AnyRequest, server: Server) -> None:

@@ -15,7 +15,7 @@ from kilonova.http.operation import AnyRequest
 from kilonova.takeover.gradual import conflicts
 from kilonova.takeover.gradual.front import routing
 from kilonova.takeover.gradual.open_requests import OpenRequest
-from kilonova.takeover.gradual.settings import KILONOVA, get_other, get_side
+from kilonova.takeover.gradual.side_names import KILONOVA, get_other, get_side
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.takeover.gradual.state import Handover
 

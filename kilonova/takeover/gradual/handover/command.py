@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 import shlex
 import socket
-import subprocess
-import tempfile
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import field
@@ -21,13 +19,13 @@ from kilonova.sql.transient_errors import log_failure
 from kilonova.takeover import obstacle_kinds
 from kilonova.takeover.brokers import Brokers
 from kilonova.takeover.gradual import open_requests, state
+from kilonova.takeover.gradual.handover import host_command
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.takeover.importing.neighbours import Neighbours
 from kilonova.takeover.next_step import list_names
 from kilonova.takeover.problems import Obstacle, Report, TakeoverRefused
 
 _LEASE_SECONDS: Final = 10.0
-_OUTPUT_LINES: Final = 40
 
 
 class Blocked(Exception):
@@ -102,23 +100,11 @@ class Command:
             raise ConfigError("[takeover] host_command is not set.")
         self.begin(host, step)
         words = (*self.sides.settings.host_command, host, step)
-        # With a pipe, a service that the step starts would keep this process waiting.
-        with tempfile.TemporaryFile() as output:
-            try:
-                done = subprocess.run(
-                    words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=self.timeout
-                )
-                if done.returncode == 0:
-                    return
-                result = f"has ended with {done.returncode}."
-            except subprocess.TimeoutExpired:
-                result = f"has not ended within {self.timeout:g} seconds."
-            except OSError as error:
-                result = f"cannot be run: {error.strerror}."
-            output.seek(0)
-            for line in output.read().decode(errors="replace").splitlines()[-_OUTPUT_LINES:]:
+        if failure := host_command.run(words, self.timeout):
+            for line in failure.output:
                 self.say(f"  {line}")
-        raise Blocked(obstacle_kinds.HOST.of(f"host {host}", f"`{shlex.join(words)}` {result}", "Remove the cause."))
+            remedy = "Remove the cause" + (", which its output above names." if failure.output else ".")
+            raise Blocked(obstacle_kinds.HOST.of(f"host {host}", f"`{shlex.join(words)}` {failure.result}", remedy))
 
     def await_none(self, host: str, what: str, find: Callable[[], Collection[str]], remedy: str) -> None:
         """Wait until a function finds nothing. what: what it finds, such as `tasks`. Raises Blocked."""

@@ -17,7 +17,7 @@ from kilonova.takeover.gradual import state
 from kilonova.takeover.gradual.following import follower, host_copy, server_copy, settings_copy
 from kilonova.takeover.gradual.handover import to_kilonova
 from kilonova.takeover.gradual.handover.command import Blocked, Command, describe_host, require_none
-from kilonova.takeover.gradual.settings import KILONOVA
+from kilonova.takeover.gradual.side_names import KILONOVA
 from kilonova.takeover.gradual.sides import LOCK_CELL, Sides
 from kilonova.takeover.problems import Obstacle
 from kilonova.takeover.rows import advance_sequences

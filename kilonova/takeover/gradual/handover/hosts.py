@@ -9,10 +9,10 @@ from kilonova.core import owners
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import aggregates
 from kilonova.takeover import obstacle_kinds
-from kilonova.takeover.gradual import state
+from kilonova.takeover.gradual import health, state
 from kilonova.takeover.gradual.handover import settling, to_kilonova, to_nova
 from kilonova.takeover.gradual.handover.command import Blocked, Command, describe_host
-from kilonova.takeover.gradual.settings import KILONOVA, NAMES, get_side
+from kilonova.takeover.gradual.side_names import KILONOVA, NAMES, get_side
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.takeover.problems import TakeoverRefused
 
@@ -41,11 +41,12 @@ def run(command: Command, hosts: Sequence[str], side: str, *, records_only: bool
         pending = state.list_handovers(sides.cells.api)
         if state.EVERYTHING in pending:
             raise TakeoverRefused(reason="`kilonova import finish` was interrupted. Repeat it.")
-        if side == KILONOVA and any(
-            _is_due(host, cells.get(host), side) and host.lower() not in pending for host in hosts
-        ):
-            command.report.obstacles += to_kilonova.check_nova(sides)
-        for host in sorted(hosts, key=lambda host: host.lower() not in pending) if not command.report.obstacles else ():
+        if due := [host for host in hosts if host.lower() not in pending and _is_due(host, cells.get(host), side)]:
+            involved = list({cells[host].uuid: cells[host] for host in due if host}.values())
+            command.report.obstacles += (health.check_all if side == KILONOVA else health.check_nova)(sides, involved)
+            command.report.warnings += health.list_warnings(sides)
+        hosts = [host for host in hosts if host not in due or not command.report.obstacles]
+        for host in sorted(hosts, key=lambda host: host.lower() not in pending):
             cell = cells.get(host)
             is_done = _attempt(command, host, lambda: _change(command, host, cell, side, records_only))  # noqa: B023
             if not (command.dry_run or _attempt(command, host, lambda: settling.settle(command, host, cell))):  # noqa: B023

@@ -16,13 +16,14 @@ from kilonova.takeover.gradual.handover import id_ranges
 from kilonova.takeover.importing import last_pass
 from kilonova.takeover.problems import DAMAGED, Report, TakeoverRefused
 
+NO_COPY: Final = "There is no copy. Run `kilonova import nova` first."
 _BLOCKING: Final = (obstacle_kinds.OPTION.name, DAMAGED)  # the others concern the handover of one host
 
 
 def share(cells: Cells, copy: Callable[[], Report]) -> Report:
     """Run a pass, and share the cloud unless the report has obstacles. Raises TakeoverRefused, and what `copy` does."""
     if target.check_api(cells.api):
-        raise TakeoverRefused(reason="There is no copy. Run `kilonova import nova` first.")
+        raise TakeoverRefused(reason=NO_COPY)
     databases = [cell.database for cell in cells.list_all()]
     if any(database.url.get_backend_name() == "sqlite" for database in databases):
         raise TakeoverRefused(reason="A shared cloud needs PostgreSQL or MariaDB for Kilonova's cells.")

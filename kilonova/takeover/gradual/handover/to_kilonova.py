@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import Any, Final
@@ -21,10 +22,11 @@ from kilonova.takeover.gradual.following import settings_copy
 from kilonova.takeover.gradual.handover import arrival, settling
 from kilonova.takeover.gradual.handover.arrival import Arrival
 from kilonova.takeover.gradual.handover.command import Blocked, Command, require_none
-from kilonova.takeover.gradual.settings import KILONOVA
+from kilonova.takeover.gradual.side_names import KILONOVA
 from kilonova.takeover.gradual.sides import Sides
 from kilonova.takeover.importing import host_reports
 from kilonova.takeover.importing.host_import import CellHosts
+from kilonova.takeover.importing.importer import Target
 from kilonova.takeover.importing.server_repairs import STUCK_AFTER
 from kilonova.takeover.next_step import list_names
 from kilonova.takeover.problems import Obstacle, Report
@@ -33,24 +35,11 @@ from kilonova.takeover.snapshot import Snapshot
 from kilonova.virt.libvirt.nova.host_report import HostReport
 
 _REASON: Final = "Handed over to Kilonova. Never enable it here."
-_NO_QUOTAS: Final = "nova.quota.NoopQuotaDriver"
 _RECENT: Final = timedelta(minutes=2)  # after which an event without an end, or a build without a host, has failed
 _DELETE = {
     name: cell_schema.metadata.tables[name].delete().where(sa.column("host") == sa.bindparam("b_host"))
     for name in ("services", "compute_nodes")
 }
-
-
-def check_nova(sides: Sides) -> Iterator[Obstacle]:
-    """Yield the options with which Nova cannot run beside hosts of Kilonova. Raises the errors of Nova's API."""
-    limit = sides.nova.call("GET", "/os-quota-class-sets/default")["quota_class_set"]["instances"]
-    if sides.nova_conf.quota.driver != _NO_QUOTAS or limit != -1:
-        problem = "Nova enforces quotas, and would count the servers that Kilonova has deleted."
-        remedy = f"Set [quota] driver = {_NO_QUOTAS} for Nova's APIs and conductors, and restart them."
-        yield kinds.OPTION.of("option [quota] driver", problem, remedy)
-    if "ComputeFilter" not in sides.nova_conf.filter_scheduler.enabled_filters:
-        problem = "Nova's scheduler would choose Kilonova's hosts, although they are disabled and down for it."
-        yield kinds.OPTION.of("option [filter_scheduler] enabled_filters", problem, "Add ComputeFilter for Nova.")
 
 
 def hand_over(command: Command, host: str, cell: Cell) -> None:
@@ -107,20 +96,21 @@ def take_hostless(command: Command, only: set[str] | None) -> None:
 
 
 def _check_host(command: Command, host: str, cell: Cell) -> HostReport | None:
-    """Run the check on a host, and return its report if it has libvirt."""
+    """Run the check on a host, and return its report. That reaches Kilonova's broker only with the agent's file."""
     with cell.database.read() as connection:
         if not compute_nodes.list_for_hosts(connection, [host]):
             problem = "It has no compute node with a hypervisor for which Kilonova has a driver."
             raise Blocked(kinds.HYPERVISOR.of(f"host {host}", problem, "Leave it with Nova."))
-    before = _fetch_reports(command, cell, [host]).get(host)
+    before = _fetch_reports(command, cell, [host], only_ours=True).get(host)
     command.run_on_host(host, "check")
-    after = _fetch_reports(command, cell, [host]).get(host)
+    after = _fetch_reports(command, cell, [host], only_ours=True).get(host)
     return None if after == before else after
 
 
-def _fetch_reports(command: Command, cell: Cell, hosts: list[str]) -> dict[str, HostReport]:
+def _fetch_reports(command: Command, cell: Cell, hosts: list[str], *, only_ours: bool) -> dict[str, HostReport]:
+    brokers = replace(command.brokers, copy=Target(command.sides.cells, command.sides.cell_uuids))
     with command.sides.open_cell(cell) as (_, original):
-        reports = command.brokers.fetch(command.report.warnings, original, hosts)
+        reports = brokers.fetch(command.report.warnings, original, hosts, only_ours=only_ours)
         return host_reports.collect(original, lambda *_: reports, None, dry_run=True)
 
 
@@ -137,8 +127,8 @@ def _convert(command: Command, host: str, cell: Cell, checked: HostReport | None
 def _find_obstacles(nova: Snapshot, host: str, found: Arrival) -> Iterator[Obstacle]:
     subject, taken = f"host {host}", {server.instance["uuid"] for server in found.servers}
     if host in found.report.unchecked_hosts:
-        remedy = "Let the step `check` of [takeover] host_command run `kilonova import host --dry-run` there."
-        yield kinds.HOST_CHECK.of(subject, "Its check has sent no result.", remedy)
+        remedy = "The step `check` must use the agent's file, and that must have Kilonova's transport_url."
+        yield kinds.HOST_CHECK.of(subject, "Its check has sent no result to Kilonova's broker.", remedy)
     if found.hosts.services[host]["forced_down"]:
         yield kinds.HOST.of(subject, "Its service is forced down.", "End its evacuations, and unset that.")
     for row in (row for row in _list_migrations(nova, host) if row["instance_uuid"] not in taken):
@@ -153,7 +143,7 @@ def _check_image_cache(command: Command, cell: Cell, checked: HostReport) -> Ite
     known = command.sides.list_hosts()
     if sharing := sorted(known.keys() & set(checked.storage_users) - {checked.host}):
         novas = [host for host in sharing if known[host][0].owner == owners.NOVA]
-        reports = _fetch_reports(command, cell, novas) | {checked.host: checked}
+        reports = _fetch_reports(command, cell, novas, only_ours=False) | {checked.host: checked}
         safe = {host for host, row in reports.items() if row.settings and not row.settings.remove_unused_base_images}
         if unsafe := sorted({checked.host, *novas} - safe):
             problem = f"It shares instances_path, and Nova may delete cached images on {list_names(unsafe)}."

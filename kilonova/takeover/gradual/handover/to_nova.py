@@ -20,7 +20,7 @@ from kilonova.takeover.gradual.following import server_copy
 from kilonova.takeover.gradual.handover import departure, settling
 from kilonova.takeover.gradual.handover.command import Blocked, Command, require_none
 from kilonova.takeover.gradual.handover.departure import Departure
-from kilonova.takeover.gradual.settings import KILONOVA
+from kilonova.takeover.gradual.side_names import KILONOVA
 from kilonova.takeover.gradual.sides import Sides
 
 _I, _M, _W, _S = (cell_schema.metadata.tables[name].c for name in ("instances", "migrations", "workflows", "services"))
