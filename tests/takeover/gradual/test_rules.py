@@ -25,6 +25,7 @@ PRIVATE = f"http://controller:{SPARE_PORTS[0]}/v2.1"
 def shared():
     if os.environ.get("KILONOVA_TEST_COMPUTE") != "nova":
         pytest.skip("This needs Nova with its fake driver: make handover-rules")
+    let_nova_accept_neutrons_events()
     hosts, cloud = fake_hosts.start(3), SharedCloud(fake_hosts=True, options="new_servers = kilonova flavor=84")
     cloud.share(hosts)
     cloud.hand_to("kilonova", OURS)
@@ -43,6 +44,14 @@ def api(shared):
     wait_long(lambda: not cloud.compute.get("/servers")["servers"])
     shared.hand_to("nova", SPARE)
     assert "Conflict" not in shared.show_status()
+
+
+def let_nova_accept_neutrons_events():
+    """Nova does not find the servers of other projects for a user who has only the role `service`."""
+    identity = User("admin", "admin").identity
+    names = {"projects": "service", "users": "neutron", "roles": "admin"}
+    path = "".join(f"/{kind}/{identity.get(f'/{kind}?name={name}')[kind][0]['id']}" for kind, name in names.items())
+    assert identity.send("PUT", path).status_code == 204
 
 
 def set_quota(api, limit):
@@ -65,6 +74,10 @@ def read_metadata(api, server):
 
 def list_ports(api, server):
     return [port["id"] for port in api.admin.network.get(f"/ports?device_id={server}")["ports"]]
+
+
+def list_kept_events():
+    return sql("SELECT event FROM shared_api.nova_events")
 
 
 def manage(*words):
@@ -105,8 +118,7 @@ def test_the_policies_of_groups_come_before_the_rule_for_new_servers(api):
 
 
 def test_neutrons_events_reach_both_sides_also_during_a_handover(api, shared):
-    servers = [*create_on_both(api), api.create("leaving", host=SPARE)]
-    assert get_host(api, servers[0]) == OURS != get_host(api, servers[1])
+    servers = [api.create(host, host=host) for host in (OURS, "sim-0002", SPARE)]
     words = [*KILONOVA, *map(str, shared.list_words("kilonova", SPARE))]
     with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as command:
         next(line for line in command.stderr if "the end of nova-compute" in line)
@@ -128,11 +140,13 @@ def test_kilonovas_side_works_and_novas_can_be_read_while_novas_apis_are_down(ap
         assert "Problem: Nova's API" in shared.show_status()
         response = api.compute.send("DELETE", f"/servers/{novas}")
         assert (response.status_code, "Retry-After" in response.headers) == (503, True)
-        api.admin.network.delete(f"/ports/{list_ports(api, novas)[0]}")
-        wait_long(lambda: sql("SELECT id FROM shared_api.nova_events"))
+        api.admin.network.put(port := f"/ports/{list_ports(api, novas)[0]}", {"port": {"name": "one more event"}})
+        api.admin.network.delete(port)
+        wait_long(lambda: "network-vif-deleted" in str(list_kept_events()))
     finally:
         control("start", "private-api", "private-metadata")
-    wait_long(lambda: api.show(novas)["addresses"] == {} and not sql("SELECT id FROM shared_api.nova_events"))
+    wait_long(lambda: not list_kept_events(), explain=list_kept_events)
+    wait_long(lambda: api.show(novas)["addresses"] == {}, explain=lambda: api.compute.get(f"{PRIVATE}/servers/{novas}"))
 
 
 def test_what_novas_administrators_do_is_repaired_or_reported(api, shared):

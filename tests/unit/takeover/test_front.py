@@ -100,10 +100,13 @@ def test_events_are_split_by_server_and_lasting_ones_wait_for_novas_api(cloud):
 
     cloud.respond = fail
     cloud.admin.refused(503, "POST", "/os-server-external-events", {"events": sent[:1]})
+    cloud.respond = lambda *_request: (500, {})
+    deleted = sent[0] | {"name": "network-vif-deleted"}
+    assert cloud.admin.status("POST", "/os-server-external-events", {"events": [deleted]}) == 500
     cloud.forwarded.clear()
     for _ in range(2):
         events.deliver_kept(cloud.sides, cloud.api)
-    assert [row[3] for row in cloud.forwarded] == [{"events": sent[:1]}]
+    assert [row[3] for row in cloud.forwarded] == [{"events": [sent[0], deleted]}]
 
 
 @pytest.mark.postgresql

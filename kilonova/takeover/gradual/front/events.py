@@ -6,6 +6,8 @@ API is down, and delivered afterwards.
 
 from __future__ import annotations
 
+import random
+from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from typing import Any, Final
@@ -80,6 +82,8 @@ def _deliver_to_nova(sides: Sides, request: AnyRequest, events: list[Event]) -> 
         _keep(sides, events)
         raise
     status, _, content = response
+    if status >= 500:
+        _keep(sides, events)
     return list(json.loads(content)["events"]) if status in (200, 207) and isinstance(content, bytes) else response
 
 
@@ -95,18 +99,22 @@ def deliver_kept(sides: Sides, api: ApiContext) -> None:
         kept = connection.execute(_KEPT).all()
     handovers = state.list_handovers(sides.cells.api) if kept else {}
     servers = routing.find_servers(api, {row.event["server_uuid"].lower() for row in kept}) if kept else {}
-    due = [(key, event, *_choose(handovers, servers.get(event["server_uuid"].lower()))) for key, event in kept]
-    for key, event, side, is_kept in sorted(due, key=lambda row: row[2] == NOVA):
-        if is_kept:
-            continue
-        with (
-            OpenRequest.record(sides.cells.api, event["server_uuid"].lower(), sides.settings.timeout),
-            suppress(Invalid, NotFound),
-        ):
-            if side == NOVA:
-                sides.nova.call("POST", "/os-server-external-events", {"events": [event]})
+    due: dict[tuple[str, bool], dict[int, Event]] = defaultdict(dict)
+    for key, event in kept:
+        side, is_kept = _choose(handovers, servers.get(uuid := event["server_uuid"].lower()))
+        if not is_kept:
+            due[uuid, side == NOVA][key] = event
+    # A random order, so that a server for which Nova always fails does not hold up the others.
+    for uuid, is_novas in sorted(random.sample(list(due), len(due)), key=lambda pair: pair[1]):
+        events = due[uuid, is_novas]
+        with OpenRequest.record(sides.cells.api, uuid, sides.settings.timeout), suppress(Invalid, NotFound):
+            if is_novas:  # in one request: nova-compute would serve several at once, each with the old list of ports
+                sides.nova.call("POST", "/os-server-external-events", {"events": list(events.values())})
             else:
-                fields = (event["name"], event["server_uuid"], event.get("status", "completed"), event.get("tag"))
-                external_events.deliver(api, service_context(overwrite=False), [fields])
+                fields = [
+                    (row["name"], row["server_uuid"], row.get("status", "completed"), row.get("tag"))
+                    for row in events.values()
+                ]
+                external_events.deliver(api, service_context(overwrite=False), fields)
         with sides.cells.api.write() as connection:
-            connection.execute(_DELETE, {"b_id": key})
+            connection.execute(_DELETE, [{"b_id": key} for key in events])
