@@ -59,8 +59,8 @@ class TakeoverSettings:
             raise ConfigError(f"[takeover] host_command cannot be split into words: {error}.") from None
         return cls(
             tuple(map(Path, options.nova_config_file)),
-            _VERSION.sub("", _check_url(options, "nova_api_url")),
-            _check_url(options, "nova_metadata_url"),
+            _VERSION.sub("", _check_url("nova_api_url", options.nova_api_url)),
+            _check_url("nova_metadata_url", options.nova_metadata_url),
             tuple(_parse_rule(text) for text in options.new_servers if text),
             command,
             Path(options.backup_directory),
@@ -75,9 +75,9 @@ class TakeoverSettings:
             raise ConfigError(f"[takeover] nova_config_file cannot be used: {error}") from None
 
 
-def _check_url(options: Any, name: str) -> str:
+def _check_url(name: str, value: str | None) -> str:
     try:
-        parts = urlsplit(url := options[name] or "")
+        parts = urlsplit(url := value or "")
         is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
     except ValueError:
         is_valid = False

@@ -28,7 +28,7 @@ READ_WHOLE = {"cors", "os_vif_ovs"}  # handed to oslo.middleware and to os-vif a
 @cache
 def sources() -> tuple[str, ...]:
     """The package's files without the rows themselves."""
-    readers = ("load.py", "database_urls.py", "review.py", "service_clients.py")
+    readers = ("load.py", "database_urls.py", "review.py", "service_clients.py", "takeover_settings.py")
     paths = [path for path in PACKAGE.rglob("*.py") if PACKAGE / "conf" not in path.parents or path.name in readers]
     return tuple(path.read_text(encoding="utf-8") for path in paths)
 

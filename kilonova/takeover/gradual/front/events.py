@@ -6,7 +6,6 @@ API is down, and delivered afterwards.
 
 from __future__ import annotations
 
-import random
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
@@ -16,7 +15,7 @@ import sqlalchemy as sa
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import external_events
-from kilonova.core import json
+from kilonova.core import ids, json
 from kilonova.core.context import service_context
 from kilonova.core.errors import Invalid, NotFound, Unavailable
 from kilonova.core.owners import NOVA
@@ -105,7 +104,7 @@ def deliver_kept(sides: Sides, api: ApiContext) -> None:
         if not is_kept:
             due[uuid, side == NOVA][key] = event
     # A random order, so that a server for which Nova always fails does not hold up the others.
-    for uuid, is_novas in sorted(random.sample(list(due), len(due)), key=lambda pair: pair[1]):
+    for uuid, is_novas in sorted(ids.shuffled(list(due)), key=lambda pair: pair[1]):
         events = due[uuid, is_novas]
         with OpenRequest.record(sides.cells.api, uuid, sides.settings.timeout), suppress(Invalid, NotFound):
             if is_novas:  # in one request: nova-compute would serve several at once, each with the old list of ports
