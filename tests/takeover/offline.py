@@ -119,6 +119,12 @@ class Nova:
         """Remove a server of the first cell, as `nova-manage db archive_deleted_rows` does after its deletion."""
         actions = "SELECT id FROM instance_actions WHERE instance_uuid = :id"
         self.sql("nova", f"DELETE FROM instance_actions_events WHERE action_id IN ({actions})", id=server)
+        columns = "id, uuid, deleted"
+        self.sql(
+            "nova",
+            f"INSERT INTO shadow_instances ({columns}) SELECT {columns} FROM instances WHERE uuid = :id",
+            id=server,
+        )
         for table, column in (SERVER_COLUMNS | {"instances": "uuid"}).items():
             self.sql("nova", f"DELETE FROM {table} WHERE {column} = :id", id=server)
         for table in ("instance_mappings", "request_specs"):

@@ -200,6 +200,17 @@ def test_a_hand_back_revives_no_evacuation_and_no_archived_server(cloud):
     assert sql("nova", "SELECT id FROM instances WHERE uuid = :id", id=deleted) == []
 
 
+def test_nova_can_archive_a_server_again_that_it_has_deleted_and_got_back(cloud):
+    server = cloud.list_servers(HOST)[0]
+    cloud.hand_to("kilonova", HOST)
+    cloud.nova.archive(server)
+    cloud.hand_to("nova", HOST, "--overwrite")
+    assert server in cloud.list_servers(HOST)
+    (backup,) = cloud.sides.settings.backup_directory.iterdir()
+    assert [row["uuid"] for row in list(json.loads(backup.read_text()).values())[1]["shadow_instances"]] == [server]
+    cloud.nova.archive(server)
+
+
 def test_a_handover_waits_for_a_server_that_may_be_on_its_way(cloud):
     server, sql = cloud.list_servers(OTHER)[0], cloud.nova.sql
     columns = "instance_uuid, source_compute, status, migration_type, deleted, created_at"

@@ -82,6 +82,7 @@ def run(command: Command, host: str, cell: Cell, *, side: str | None, records_on
         elif written or "pci_devices" in new:
             require_none(report.obstacles)
             nova.read_cell(written, nodes[host] if "pci_devices" in new else None)
+            nova.read_archived(new.get("instances", ()))
             api.read_api(written)
             path = nova_rows.save_backup(sides.settings.backup_directory, host or "hostless", api, nova)
             command.begin(host, f"writing {len(written)} servers to Nova, whose rows are saved in {path}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +25,7 @@ from kilonova.takeover.snapshot import Snapshot
 Tables = dict[str, list[Row]]
 
 _ACTIONS: Final = "instance_actions"
+_ARCHIVED: Final = "shadow_instances"
 _EVENTS: Final = "instance_actions_events"
 _WITH_VISIBLE_IDS: Final = (_ACTIONS, _EVENTS, "instance_faults", "migrations", "share_mapping")
 _API_TABLES: Final = ("instance_mappings", "request_specs", "instance_group_member")
@@ -56,6 +58,13 @@ class NovaRows:
         self.old[_EVENTS] = read(_EVENTS, "action_id", [row["id"] for row in self.old[_ACTIONS]])
         self.old["pci_devices"] = read("pci_devices", "compute_node_id", [node] if node else [])
 
+    def read_archived(self, instances: Collection[Row]) -> None:
+        """Read the archived rows of servers that will exist again. Nova could not archive those a second time."""
+        tables = snapshot.describe_columns(self.database.connection, [_ARCHIVED])
+        self.database = replace(self.database, tables={**self.database.tables, **tables})
+        uuids = {row["id"]: row["uuid"] for row in instances}
+        self.old[_ARCHIVED] = [r for r in self.database.read(_ARCHIVED, "id", uuids) if r["uuid"] == uuids[r["id"]]]
+
     def check(self, new: Tables) -> None:
         """Report what a write would convert or refuse, as far as that is known without one."""
         for name, rows in new.items():
@@ -76,6 +85,7 @@ class NovaRows:
         for name, column in SERVER_COLUMNS.items():
             self._delete(name, column, replaced)
         self._delete("instances", "uuid", moved)
+        self._delete(_ARCHIVED, "uuid", replaced)
         self._delete("pci_devices", "id", [row["id"] for row in self.old["pci_devices"]])
         self._mark_deleted(archived)
         known = {row["uuid"] for row in self.old["instances"]}
