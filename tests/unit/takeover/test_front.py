@@ -31,6 +31,10 @@ def list_names(cloud):
     return {row["id"]: row["name"] for row in cloud.admin.get("/servers")["servers"]}
 
 
+def list_forced_down(cloud):
+    return {row["host"] for row in cloud.admin.get("/os-services")["services"] if row["forced_down"]}
+
+
 def rename(cloud, server, name):
     cloud.nova.sql("nova", "UPDATE instances SET display_name = :name WHERE uuid = :id", name=name, id=server)
 
@@ -126,8 +130,7 @@ def test_the_follower_copies_what_nova_changes_on_its_side_only(cloud):
         wait_until(lambda: list_names(cloud) == before | {novas: "unmarked"})
         wait_until(lambda: cloud.admin.get("/flavors/1")["flavor"]["description"] == "new")
         wait_until(lambda: cloud.admin.at("2.97").status("GET", "/flavors") == 406)
-        forced = {row["host"] for row in cloud.admin.get("/os-services")["services"] if row["forced_down"]}
-        assert forced == {NOVAS, "sim-0003"}
+        wait_until(lambda: list_forced_down(cloud) == {NOVAS, "sim-0003"})
         assert not state.take_lease(cloud.sides.cells.api, state.FOLLOWER, "another", 10)
     finally:
         follower.stop()

@@ -1,6 +1,7 @@
 """Hands hosts of the recorded Nova over and back."""
 
 import json
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count, repeat
 from pathlib import Path
@@ -292,6 +293,6 @@ def test_sharing_needs_a_comparison_and_a_database_server(tmp_path):
 def test_a_step_that_hangs_is_killed_with_its_children(tmp_path):
     failure = host_command.run(["sh", "-c", "sleep 600 & echo $!; echo stuck; wait"], 1)
     assert (failure.result, failure.output[1]) == ("has not ended within 1 seconds.", "stuck")
-    state = Path(f"/proc/{failure.output[0]}/stat")
-    wait_until(lambda: not state.exists() or ") Z " in state.read_text())
+    with suppress(FileNotFoundError, ProcessLookupError):
+        wait_until(lambda: ") Z " in Path(f"/proc/{failure.output[0]}/stat").read_text())
     assert "cannot be run" in host_command.run([str(tmp_path / "missing")], 1).result
