@@ -395,7 +395,7 @@ def has_agent(connection: Connection, agent: str) -> bool:
 
 
 class AgentDirectory:
-    """A thread-safe lookup of each host's agent across cells, cached for a few seconds."""
+    """A thread-safe lookup of each host's agent across cells. One that is up is cached for a few seconds."""
 
     def __init__(self, cells: Callable[[], Iterable[Database]], down_time: float) -> None:
         self._cells, self._down_time = cells, down_time
@@ -409,7 +409,7 @@ class AgentDirectory:
         if cached is not None and cached[1] > now:
             return cached[0]
         host_agent = self._look_up(host)
-        if host_agent is not None:
+        if host_agent is not None and host_agent.up:  # steps skip an agent that is down, so that must be current
             with self._lock:
                 if len(cache) >= _CACHED_HOSTS:
                     cache.clear()

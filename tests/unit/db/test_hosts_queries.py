@@ -156,6 +156,15 @@ def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, f
     assert directory.find_agent("h1") == hosts.HostAgent("a3", 1, True, alive=True)
 
 
+def test_the_directory_sees_at_once_that_an_agent_is_up_again(cell: Database, fake_clock) -> None:
+    hosts.register(cell, "a1", 1, 74, nodes("h1"))
+    directory = hosts.AgentDirectory(lambda: (cell,), 60)
+    fake_clock.seconds = 61
+    assert not directory.find_agent("h1").up
+    hosts.record_heartbeat(cell, "a1", 1)
+    assert directory.find_agent("h1").up
+
+
 def test_a_lookup_that_overlaps_a_restart_of_the_agent_is_not_cached(cell: Database) -> None:
     def restart_after_lookup(host: str) -> hosts.HostAgent | None:
         del directory._look_up
