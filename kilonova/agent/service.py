@@ -431,7 +431,10 @@ class Agent:
         for result in results:
             self._tracker.set_disabled(result.hosts, result.disabled)
             for host in sorted(result.refused):
-                LOG.error("Host %s was refused: it has another node uuid, or another agent or Nova serves it", host)
+                LOG.error(
+                    "Host %s was refused: it has another node uuid on record, Nova owns it, or another agent serves it",
+                    host,
+                )
 
     def _update_resources(self) -> float | None:
         """Send any changes in the hosts' resources to the conductor and to Placement, and new metrics."""
