@@ -17,6 +17,7 @@ FILES = sorted((Path(__file__).parents[1] / "unit/conf/installers").glob("*.conf
 def test_a_server_boots_with_the_options_of_an_installer(file, tmp_path):
     def add_services(made):
         text = file.read_text().replace("127.0.0.1:1/identity", f"127.0.0.1:{made.ports.embedded}/identity")
+        text = re.sub("(?m)^api_servers = .*", f"api_servers = http://127.0.0.1:{made.ports.embedded}/image", text)
         text = text.replace("password = secret", "password = service-secret")
         text = re.sub("(?m)^lock_path = .*", f"lock_path = {tmp_path}/locks", text)
         text = re.sub("(?m)^log_config_append = .*", "", text)
