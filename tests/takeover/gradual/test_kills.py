@@ -134,6 +134,8 @@ def test_a_handover_ends_after_a_service_was_killed(shared, side):
         with shared.users.working():
             line = shared.interrupt(side, host, step, partial(crash, service, host))
             wait_long(partial(shared.tries_again, side, host))
+            if service == "host":  # as systemd would: the command may have seen a heartbeat before the crash
+                control("start", host if side == "nova" else f"kn-{host}")
         print(f"killed {service} at {line or 'no step'!r}: {dict(shared.users.counts)}", flush=True)
         assert shared.cloud.list_owners()[host] == side
         shared.assert_nothing_lost()
