@@ -21,8 +21,7 @@ from kilonova.sql.connection import Connection
 NETWORK_RESOURCES: Final = ("fixed_ips", "floating_ips", "security_groups", "security_group_rules")
 """Limits that are not enforced, as Neutron has its own quotas; the API shows and sets them up to microversion 2.35."""
 
-_STORED_NAMES: Final = {"injected_file_path_bytes": "injected_file_path_length"}
-_API_NAMES: Final = {stored: shown for shown, stored in _STORED_NAMES.items()}
+_API_NAMES: Final = {stored: shown for shown, stored in rows.STORED_NAMES.items()}
 _MAX_CLASS_NAME: Final = 255
 
 Limits = dict[str, int]
@@ -124,7 +123,7 @@ def set_limits(
         if not force:
             quota_usage.lock(connection, project)
             _check_usage(_read_usage(connection, project, user), new_limits)
-        stored = {_STORED_NAMES.get(name, name): limit for name, limit in new_limits.items()}
+        stored = {rows.STORED_NAMES.get(name, name): limit for name, limit in new_limits.items()}
         if user is None:
             rows.set_limits(connection, project, stored)
         else:
@@ -153,7 +152,7 @@ def set_class_limits(api: ApiContext, name: str, new_limits: Mapping[str, int]) 
     with api.cells.api.write() as connection:
         rows.lock(connection, name)
         rows.set_class_limits(
-            connection, name, {_STORED_NAMES.get(key, key): limit for key, limit in new_limits.items()}
+            connection, name, {rows.STORED_NAMES.get(key, key): limit for key, limit in new_limits.items()}
         )
     return get_class_limits(api, name)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
-from typing import Any
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import mysql
@@ -12,6 +12,9 @@ from sqlalchemy.dialects import mysql
 from kilonova.core import clock
 from kilonova.db.api_schema import project_user_quotas, quota_classes, quota_locks, quotas
 from kilonova.sql.connection import Connection
+
+STORED_NAMES: Final = {"injected_file_path_bytes": "injected_file_path_length"}
+"""Resources that are stored under another name than that of the API. Rows from Nova have the API's name."""
 
 _LIMITS = sa.select(quotas.c.resource, quotas.c.hard_limit).where(quotas.c.project_id == sa.bindparam("b_project"))
 _USER_LIMITS = sa.select(project_user_quotas.c.resource, project_user_quotas.c.hard_limit).where(
@@ -77,7 +80,10 @@ def get_all_limits(connection: Connection, project_id: str, user_id: str) -> tup
 
 
 def _to_dict(rows: Any) -> dict[str, int]:
-    return {row[0]: int(row[1]) for row in rows}
+    limits = {row[0]: int(row[1]) for row in rows}
+    for novas in STORED_NAMES.keys() & limits.keys():
+        limits.setdefault(STORED_NAMES[novas], limits.pop(novas))
+    return limits
 
 
 # -- changes

@@ -10,11 +10,12 @@ import msgspec
 from kilonova.core import json
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import RequestSpec
+from kilonova.db.queries.quotas import STORED_NAMES
 from kilonova.takeover.exporting import unique_keys
 from kilonova.takeover.exporting.destination import CHANGE_IT, SUBJECT, Destination, describe_row
 from kilonova.takeover.exporting.server_conversions import ServerConverter
 from kilonova.takeover.formats import request_specs
-from kilonova.takeover.importing.settings_import import API_TABLES
+from kilonova.takeover.importing.settings_import import API_TABLES, QUOTA_KEYS
 from kilonova.takeover.problems import CONVERSION_ERRORS, Obstacle, Repair
 from kilonova.takeover.rows import Row
 from kilonova.takeover.snapshot import Snapshot
@@ -45,6 +46,8 @@ def copy_settings(
     renamed = {}
     for name in API_TABLES:
         rows = [row | _find_subject(row, subjects) for row in source.read(name)]
+        if name in QUOTA_KEYS:
+            rows = _rename_resources(rows, QUOTA_KEYS[name])
         if name in _COUNTED:
             destination.report.copied[_COUNTED[name]] += len(rows)
         if name in _PARENTS:
@@ -67,6 +70,14 @@ def copy_settings(
 
 def _find_subject(row: Row, subjects: Mapping[tuple[str, int], str]) -> Row:
     return next(({SUBJECT: subjects.get((column, row[column]))} for column in _PARENTS.values() if column in row), {})
+
+
+def _rename_resources(rows: list[Row], key: tuple[str, ...]) -> list[Row]:
+    """Give quotas Nova's names of their resources. A limit that was set in Kilonova replaces the imported one."""
+    novas = {stored: name for name, stored in STORED_NAMES.items()}
+    renamed = [row | {"resource": novas[row["resource"]]} for row in rows if row["resource"] in novas]
+    others = [row for row in rows if row["resource"] not in novas]
+    return list({tuple(row[column] for column in key): row for row in others + renamed}.values())
 
 
 def _without_false_defaults(rows: list[Row], destination: Destination) -> list[Row]:

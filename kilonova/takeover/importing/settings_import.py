@@ -25,12 +25,12 @@ API_TABLES: Final = (
 """Tables of the API database that both schemas have, each after those that it refers to."""
 NAMESPACE: Final = "0d0c5a52-3f56-4b57-8d0e-6a3c2b1f7e41"
 """Of the UUIDs that are derived for rows without one."""
-_QUOTA_KEYS: Final = {
+QUOTA_KEYS: Final = {
     "quotas": ("project_id", "resource"),
     "project_user_quotas": ("project_id", "user_id", "resource"),
     "quota_classes": ("class_name", "resource"),
 }
-_KEYS: Final = _QUOTA_KEYS | {
+_KEYS: Final = QUOTA_KEYS | {
     "aggregate_hosts": ("aggregate_id", "host"),
     "aggregate_metadata": ("aggregate_id", "key"),
     "instance_group_member": ("group_id", "instance_uuid"),
@@ -62,12 +62,12 @@ def convert_api(source: NovaSource, cells: Mapping[int, str], report: Report, gi
         "instance_group_policy": _convert_rules,
         "key_pairs": lambda row: _fill_texts(row, "fingerprint", "public_key"),
         "host_mappings": lambda row: {"cell_uuid": cells[row["cell_id"]]},
-    } | dict.fromkeys(_QUOTA_KEYS, _convert_limit)
+    } | dict.fromkeys(QUOTA_KEYS, _convert_limit)
     tables: Tables = {}
     for name in given or API_TABLES:
         table = api_schema.metadata.tables[name]
         rows = _select_unique(name, given[name] if given else source.api.read(name), report)
-        if name in _QUOTA_KEYS:
+        if name in QUOTA_KEYS:
             rows += _list_legacy_quotas(source, name, rows, report)
         elif name == "host_mappings":
             rows += _list_missing_hosts(source, rows, report)

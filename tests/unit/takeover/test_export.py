@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from kilonova.db import api_schema
-from kilonova.db.queries import takeover
+from kilonova.db.queries import quotas, takeover
 from kilonova.sql.engine import Database
 from kilonova.takeover.importing.server_reading import SERVER_COLUMNS
 from kilonova.wiring import read_only
@@ -44,6 +44,25 @@ def assert_round_trip(nova, kilonova, new_nova):
 
 def test_an_export_has_all_that_was_imported(nova, kilonova, new_nova):
     assert_round_trip(nova, kilonova, new_nova)
+
+
+def test_the_limit_for_paths_of_files_applies_on_both_sides(nova, kilonova, new_nova):
+    novas, ours = "injected_file_path_bytes", "injected_file_path_length"
+    insert = "INSERT INTO quotas (project_id, resource, hard_limit) VALUES (:project, :resource, 10)"
+    for project in ("changed", "kept"):
+        nova.sql("nova_api", insert, project=project, resource=novas)
+    kilonova.copy(nova)
+    api = Database(kilonova.url_of("api"))
+    with api.write() as connection:
+        for project in ("changed", "new"):
+            quotas.set_limits(connection, project, {ours: 20})
+        assert [quotas.get_limits(connection, project) for project in ("changed", "kept")] == [{ours: 20}, {ours: 10}]
+    api.dispose()
+    kilonova.export(new_nova)
+    exported = new_nova.sql(
+        "nova_api", "SELECT project_id, resource, hard_limit FROM quotas WHERE resource LIKE '%path%'"
+    )
+    assert sorted(exported) == [("changed", novas, 20), ("kept", novas, 10), ("new", novas, 20)]
 
 
 def test_a_server_that_kilonova_has_deleted_is_exported_as_nova_deletes_it(nova, kilonova, new_nova):
