@@ -1,7 +1,7 @@
 """The log file: written by a background thread and rotated by size. Its errors never reach the code that logs.
 
-Lines that cannot be written (a full disk, no file descriptor) are dropped and counted. When writing works again, a log
-line gives their number.
+Lines that cannot be written (a full disk, no file descriptor, no memory) are dropped and counted. When writing works
+again, a log line gives their number.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Final
 from kilonova.core.concurrency import runtime
 
 _DELAY: Final = 0.05  # maximum seconds between logging and writing a line; lines of that time are written together
+_NO_MEMORY: Final = "out of memory"
 
 
 class LogFile:
@@ -128,6 +129,9 @@ class DeferredHandler(logging.Handler):
             elif not self._has_lines:
                 self._has_lines = True
                 self._wake()
+        except MemoryError:
+            with suppress(MemoryError):
+                self._count_dropped(1, _NO_MEMORY)
         except Exception:
             with suppress(Exception):  # reporting the error may fail too, for lack of memory
                 self.handleError(record)
@@ -136,10 +140,10 @@ class DeferredHandler(logging.Handler):
         if self._loop is not None:
             self._loop.wake()
             return
-        self._loop = loop = runtime.get().create_loop("log", self._pause_or_write)
         try:
+            self._loop = loop = runtime.get().create_loop("log", self._pause_or_write)
             loop.start()
-        except RuntimeError:  # the system allows no more threads
+        except (RuntimeError, MemoryError):  # the system allows no more threads
             self._loop, self._has_lines = None, False
             self.flush()
 
@@ -159,14 +163,21 @@ class DeferredHandler(logging.Handler):
                 lines.append(self._lines.popleft())
             if not lines:
                 return
-            notice = [self._format_drop_notice()] if self._unreported else []
-            written, failure = self._target.append(notice + lines)
+            try:
+                notice = [self._format_drop_notice()] if self._unreported else []
+                written, failure = self._target.append(notice + lines)
+            except MemoryError:
+                self._count_dropped(len(lines), _NO_MEMORY)
+                return
             if written and notice:
                 self._unreported, written = 0, written - 1
             if failure is not None:
-                lost = len(lines) - written
-                self.dropped += lost
-                self._unreported, self._reason = self._unreported + lost, (failure.strerror or str(failure)).lower()
+                self._count_dropped(len(lines) - written, (failure.strerror or str(failure)).lower())
+
+    def _count_dropped(self, count: int, reason: str) -> None:
+        with self._writing:
+            self.dropped += count
+            self._unreported, self._reason = self._unreported + count, reason
 
     def _format_drop_notice(self) -> str:
         text, arguments = "%d log lines could not be written before this one: %s", (self._unreported, self._reason)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import logging
+import re
 import sqlite3
 from typing import Final
 
@@ -17,6 +18,7 @@ from kilonova.sql.error_kinds import get_driver_error, is_lock_conflict, is_sqla
 _DISK: Final = "The disk that keeps the cloud's data is full"
 _MEMORY: Final = "There is no memory left for this request"
 _DESCRIPTORS: Final = "There is no file descriptor left for this request"
+_NO_LOCK: Final = re.compile(r"(can't|cannot) allocate (read )?lock")  # how CPython reports no memory for a lock
 _BY_ERRNO: Final = {
     errno.ENOSPC: _DISK, errno.EDQUOT: _DISK, errno.ENOMEM: _MEMORY, errno.EMFILE: _DESCRIPTORS,
     errno.ENFILE: _DESCRIPTORS, errno.EIO: "The disk that keeps the cloud's data does not answer",
@@ -62,6 +64,8 @@ def _describe(error: BaseException) -> str | None:
     if isinstance(error, ImportError):  # the loader of extension modules gives no errno
         return _MEMORY if "failed to map segment" in str(error) else None
     if isinstance(error, RuntimeError):
+        if _NO_LOCK.fullmatch(str(error)):
+            return _MEMORY
         return "There is no thread left for this request" if "start new thread" in str(error) else None
     if isinstance(error, sqlite3.OperationalError):
         return _describe_sqlite(error)

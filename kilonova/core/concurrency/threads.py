@@ -47,6 +47,8 @@ class _StartUpInterrupt(BaseException):
     """Raised in the main thread when another thread fails during start-up. Not caught by `except Exception`."""
 
 
+_never_released: Final = threading.Lock()
+_never_released.acquire()
 _fatal: list[Exception] = []
 _start_up_failures: list[Exception] | None = None  # None outside `guard_start_up`
 
@@ -121,12 +123,17 @@ def _interrupt_start_up(name: str, error: BaseException) -> bool:
         LOG.critical("The thread %s failed during start-up: %r", name, error)
     while _start_up_failures is failures:  # a signal that arrives just before a wait does not end that wait
         signal.pthread_kill(main, _INTERRUPT)
-        threading.Event().wait(_SIGNAL_INTERVAL)
+        _sleep(_SIGNAL_INTERVAL)
     return True
 
 
+def _sleep(seconds: float) -> None:
+    """Wait in real time, also in a simulation. Unlike `Event.wait`, this needs no memory for a new lock."""
+    _never_released.acquire(timeout=seconds)
+
+
 def _supervise(name: str, run: Callable[[], object]) -> None:
-    pause, never = _FIRST_PAUSE, threading.Event()  # never set: its wait takes real time, also in a simulation
+    pause = _FIRST_PAUSE
     while True:
         started = clock.monotonic()
         try:
@@ -144,7 +151,7 @@ def _supervise(name: str, run: Callable[[], object]) -> None:
             with suppress(Exception):  # logging may fail too, for lack of memory
                 pause = _FIRST_PAUSE if clock.monotonic() - started > _RESET_AFTER else pause
                 LOG.error("The thread %s failed and runs again in %.1f s", name, pause, exc_info=error)
-        never.wait(pause)
+        _sleep(pause)
         pause = min(2 * pause, _LONGEST_PAUSE)
 
 

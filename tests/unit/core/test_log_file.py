@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -103,10 +104,31 @@ def test_the_file_is_rotated_at_its_size_and_few_are_kept(tmp_path: Path) -> Non
 def test_a_line_that_cannot_even_be_formatted_does_no_harm(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     class Odd:
         def __str__(self) -> str:
-            raise MemoryError
+            raise LookupError
 
     with logger(tmp_path / "x.log") as (log, _):
         log.error("%s", Odd())
         log.error("next")
     assert (tmp_path / "x.log").read_text() == "next\n"
-    assert "MemoryError" in capsys.readouterr().err
+    assert "LookupError" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("place", ["logging.Formatter.format", "kilonova.core.log_file.LogFile.append"])
+def test_lines_that_find_no_memory_are_counted_and_not_printed(tmp_path, capsys, place) -> None:
+    with logger(tmp_path / "x.log") as (log, handler):
+        with mock.patch(place, side_effect=MemoryError):
+            log.error("first")
+            log.error("second")
+        log.error("third")
+        assert handler.dropped == 2
+    notice = "2 log lines could not be written before this one: out of memory"
+    assert (tmp_path / "x.log").read_text().splitlines() == [notice, "third"]
+    assert capsys.readouterr().err == ""
+
+
+def test_lines_are_written_at_once_without_memory_for_the_thread(tmp_path) -> None:
+    with logger(tmp_path / "x.log") as (log, _), mock.patch("kilonova.core.concurrency.runtime.get") as get:
+        get().create_loop.side_effect = MemoryError
+        log.info("first")
+        log.info("second")
+        assert (tmp_path / "x.log").read_text() == "first\nsecond\n"

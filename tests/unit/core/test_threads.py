@@ -33,6 +33,26 @@ def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: typ
     assert threads.restarts.pop("hen") == 2
 
 
+@pytest.mark.integration
+@pytest.mark.background_errors
+def test_a_thread_runs_again_although_no_lock_can_be_allocated(monkeypatch) -> None:
+    runs, allocate = [], threading._allocate_lock
+
+    def allocate_for_others():
+        if threading.current_thread() in runs:
+            raise RuntimeError("can't allocate lock")
+        return allocate()
+
+    def run() -> None:
+        runs.append(threading.current_thread())
+        if len(runs) == 1:
+            threading.Event().wait(0)
+
+    monkeypatch.setattr(threading, "_allocate_lock", allocate_for_others)
+    threads.start("hen", run).join(TIMEOUT)
+    assert (len(runs), threads.restarts.pop("hen")) == (2, 1)
+
+
 PROGRAM = """
 import signal, threading
 from kilonova.core.concurrency import threads
