@@ -21,7 +21,6 @@ from kilonova.sql.connection import Connection
 NETWORK_RESOURCES: Final = ("fixed_ips", "floating_ips", "security_groups", "security_group_rules")
 """Limits that are not enforced, as Neutron has its own quotas; the API shows and sets them up to microversion 2.35."""
 
-_API_NAMES: Final = {stored: shown for shown, stored in rows.STORED_NAMES.items()}
 _MAX_CLASS_NAME: Final = 255
 
 Limits = dict[str, int]
@@ -186,7 +185,7 @@ def _read_limits(
 
 
 def _to_api_names(effective: Limits) -> Limits:
-    return {_API_NAMES.get(name, name): limit for name, limit in effective.items()}
+    return {rows.API_NAMES.get(name, name): limit for name, limit in effective.items()}
 
 
 def _read_usage(connection: Connection, project: str, user: str | None) -> Limits:

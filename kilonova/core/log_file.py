@@ -143,7 +143,7 @@ class DeferredHandler(logging.Handler):
         try:
             self._loop = loop = runtime.get().create_loop("log", self._pause_or_write)
             loop.start()
-        except (RuntimeError, MemoryError):  # the system allows no more threads
+        except (RuntimeError, MemoryError):  # there is no thread or memory left
             self._loop, self._has_lines = None, False
             self.flush()
 

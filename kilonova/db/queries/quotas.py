@@ -15,6 +15,7 @@ from kilonova.sql.connection import Connection
 
 STORED_NAMES: Final = {"injected_file_path_bytes": "injected_file_path_length"}
 """Resources that are stored under another name than that of the API. Rows from Nova have the API's name."""
+API_NAMES: Final = {stored: name for name, stored in STORED_NAMES.items()}
 
 _LIMITS = sa.select(quotas.c.resource, quotas.c.hard_limit).where(quotas.c.project_id == sa.bindparam("b_project"))
 _USER_LIMITS = sa.select(project_user_quotas.c.resource, project_user_quotas.c.hard_limit).where(
@@ -81,8 +82,8 @@ def get_all_limits(connection: Connection, project_id: str, user_id: str) -> tup
 
 def _to_dict(rows: Any) -> dict[str, int]:
     limits = {row[0]: int(row[1]) for row in rows}
-    for novas in STORED_NAMES.keys() & limits.keys():
-        limits.setdefault(STORED_NAMES[novas], limits.pop(novas))
+    for name in STORED_NAMES.keys() & limits.keys():
+        limits.setdefault(STORED_NAMES[name], limits.pop(name))
     return limits
 
 

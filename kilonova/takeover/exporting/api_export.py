@@ -10,7 +10,7 @@ import msgspec
 from kilonova.core import json
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.db.queries.quotas import STORED_NAMES
+from kilonova.db.queries.quotas import API_NAMES
 from kilonova.takeover.exporting import unique_keys
 from kilonova.takeover.exporting.destination import CHANGE_IT, SUBJECT, Destination, describe_row
 from kilonova.takeover.exporting.server_conversions import ServerConverter
@@ -74,9 +74,8 @@ def _find_subject(row: Row, subjects: Mapping[tuple[str, int], str]) -> Row:
 
 def _rename_resources(rows: list[Row], key: tuple[str, ...]) -> list[Row]:
     """Give quotas Nova's names of their resources. A limit that was set in Kilonova replaces the imported one."""
-    novas = {stored: name for name, stored in STORED_NAMES.items()}
-    renamed = [row | {"resource": novas[row["resource"]]} for row in rows if row["resource"] in novas]
-    others = [row for row in rows if row["resource"] not in novas]
+    renamed = [row | {"resource": API_NAMES[row["resource"]]} for row in rows if row["resource"] in API_NAMES]
+    others = [row for row in rows if row["resource"] not in API_NAMES]
     return list({tuple(row[column] for column in key): row for row in others + renamed}.values())
 
 
