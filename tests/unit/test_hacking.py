@@ -263,6 +263,17 @@ def test_11_links_between_documents_lead_somewhere() -> None:
     assert broken == []
 
 
+def test_11_all_rows_of_a_table_have_the_same_columns() -> None:
+    uneven = [
+        f"{name}: {table.splitlines()[0]}"
+        for name, text in text_files()
+        if name.endswith(".md")
+        for table in re.findall(r"(?:^ *\|.*\n)+", re.sub(r"(?s)```.*?```|`[^`\n]*`|\\\|", "", text), re.MULTILINE)
+        if len({row.count("|") for row in table.splitlines()}) > 1
+    ]
+    assert uneven == []
+
+
 def compares_versions(node: ast.Compare) -> bool:
     """Whether it compares the version of a request: `req.version >= (2, 3)`, `version in span("2.3")`."""
     if all(isinstance(operator, ast.Is | ast.IsNot) for operator in node.ops):

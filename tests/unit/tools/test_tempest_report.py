@@ -24,6 +24,6 @@ def test_tests_of_a_class_that_was_not_prepared_have_its_result() -> None:
 
 def test_the_document_has_a_reason_for_each_exception() -> None:
     text = DOCUMENT.read_text(encoding="utf-8")
-    listed = [(run, name) for run in ("simulated", "qemu", "openstack") for name in exceptions(text, run)]
+    listed = [(run, name) for run in ("simulated", "qemu", "openstack", "shared") for name in exceptions(text, run)]
     runs = [run for line in text.splitlines() if line.startswith("| `") for run in line.split("|")[2].split(",")]
     assert len(listed) == len(set(listed)) == len(runs) > 0
