@@ -92,6 +92,7 @@ def run(folder: Path, chosen: str, processes: int) -> dict[str, Result]:
     (package,) = PROGRAMS.parent.glob("lib/python3*/site-packages")
     stestr: list[str | Path] = [
         PROGRAMS / "stestr",
+        "--parallel-class",  # tempest's default: tests of one class may use the same VLAN
         "--test-path",
         package / "tempest/test_discover",
         "--top-dir",
