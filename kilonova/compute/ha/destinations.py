@@ -22,6 +22,8 @@ from kilonova.db.queries.move_batches import Member
 
 MAX_ATTEMPTS: Final = 5
 """After so many failed evacuations a server gets only hosts that it has not tried, and after so many hosts none."""
+PRECEDENCE_S: Final = 120.0
+"""Seconds for which an evacuation, or the fencing before it, delays less important evacuations."""
 LACKS_FILES: Final = "does not have the server's files"
 """Words of the error with which an agent refuses an evacuation that needs shared storage."""
 _NO_PEER: Final = NoValidHost(reason="No other host with the same shared storage has room for it.").text
@@ -32,6 +34,12 @@ Rank = tuple[int, bool]
 def get_rank(member: Member) -> Rank:
     """Return the sort key by which servers get room: by priority, then running before stopped."""
     return -(member.priority or 0), member.stopped
+
+
+def list_followers(members: Sequence[Member]) -> set[str]:
+    """Return the servers that have yet to follow a member of their affinity group to its new host."""
+    started = {member.group for member in members if member.group and member.status in ("moving", "moved")}
+    return {each.server for each in members if each.group in started and (each.status == "waiting" or each.awaits_room)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +128,10 @@ def _build_specs(api: ApiContext, demand: Demand) -> dict[str, RequestSpec]:
 
 
 def _sort(demand: Demand, specs: Mapping[str, RequestSpec]) -> list[Member]:
-    """Return the servers that need a choice, by rank. An affinity group has that of its first member throughout."""
+    """Return the servers that need a choice, by rank. An affinity group has that of its first member throughout.
+
+    A group that has begun to move comes first, because no other host can take the rest of it.
+    """
 
     def get_unit(member: Member) -> str:
         return member.group or _get_group(specs.get(member.server)) or member.server
@@ -129,7 +140,8 @@ def _sort(demand: Demand, specs: Mapping[str, RequestSpec]) -> list[Member]:
     for member in (ranked := sorted(demand.members, key=get_rank)):
         position.setdefault(get_unit(member), len(position))
     needing = (member for member in ranked if member.server in demand.servers and member.server not in demand.pinned)
-    return sorted(needing, key=lambda member: position[get_unit(member)])
+    followers = list_followers(demand.members)
+    return sorted(needing, key=lambda member: (member.server not in followers, position[get_unit(member)]))
 
 
 def _build_rule(

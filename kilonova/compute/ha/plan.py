@@ -1,7 +1,7 @@
 """The plan of a host's recovery: where each of its servers would go, or why it would stay.
 
 Hosts that fail together compete for the same room. So a plan first gives room to the more important servers of the
-cell's other failed hosts, also of those that are not fenced yet.
+cell's other failed hosts, also of those that are not fenced yet, and to their affinity groups that have begun to move.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import destinations, modes, protection
-from kilonova.compute.ha.destinations import Choice, Demand, get_rank
+from kilonova.compute.ha.destinations import PRECEDENCE_S, Choice, Demand, get_rank, list_followers
+from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import host_recoveries, migrations, move_batches, servers
@@ -32,7 +33,7 @@ _MAY_BE_FENCED: Final = ("suspected", "held", "fencing", "unfenced")
 class Plan(NamedTuple):
     """The choices for the servers of a host, and for those of other hosts that come first.
 
-    rivals: the records of the other hosts that are being evacuated.
+    rivals: the records of the other hosts that are being evacuated, or are about to be.
     fenced: this host, and the others that are known to be off.
     """
 
@@ -95,8 +96,8 @@ def make(
     everyone, wanted, rivals = list(members), dict(needing), []
     for other, recovery in failures.competing.items():
         records, waiting = _list_waiting(api, database, other, recovery) if other != host else ([], [])
-        rivals += records if recovery is not None and recovery.status == EVACUATING else []
-        if any(get_rank(record) < last for record in records):
+        rivals += records if recovery is not None and _is_under_way(recovery) else []
+        if list_followers(records) or any(get_rank(record) < last for record in records):
             everyone += records
             shared = all_modes.get(other).shared_storage
             wanted |= {
@@ -109,6 +110,13 @@ def make(
     fenced = tuple(sorted({host, *failures.fenced}))
     demand = Demand(cell, everyone, wanted, {*fenced, *failures.competing}, failures.late, pinned)
     return Plan(destinations.choose(api, ctx, demand), rivals, fenced)
+
+
+def _is_under_way(recovery: Recovery) -> bool:
+    """Return whether a host is being evacuated, or will be soon without an operator."""
+    if recovery.status in ("suspected", "fencing"):
+        return clock.age(recovery.events[0].time) < PRECEDENCE_S
+    return recovery.status == EVACUATING
 
 
 def _read_failures(api: ApiContext, cell: Database, all_modes: modes.Modes) -> _Failures:

@@ -100,6 +100,7 @@ _NEWEST_DROPPED = sa.select(_R.id).where(_OF_HOST).order_by(_R.id.desc()).offset
 _DROP_OLD = sa.delete(host_recoveries).where(_OF_HOST, _R.id <= sa.bindparam("b_id"), _R.status.in_(ENDED))
 _INSERT = sa.insert(host_recoveries)
 _EVACUATING_HOSTS = sa.select(_R.host).where(_R.status == EVACUATING)
+_LOCK_EVACUATING = _EVACUATING_HOSTS.order_by(_R.id).with_for_update()
 _FENCED_GUESTS = (
     sa.select(instances.c.uuid, instances.c.host)
     .select_from(
@@ -158,6 +159,11 @@ def lock(connection: Connection, uuid: str) -> Recovery | None:
     """Return a recovery, and lock its row until the commit."""
     row = connection.execute(_LOCKED, {"b_uuid": uuid}).first()
     return None if row is None else _from_row(row)
+
+
+def lock_evacuating(connection: Connection) -> None:
+    """Lock the recoveries of all hosts that are being evacuated, until the commit."""
+    connection.execute(_LOCK_EVACUATING).all()
 
 
 def find_latest(connection: Connection, host: str) -> Recovery | None:

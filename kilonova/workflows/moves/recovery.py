@@ -63,11 +63,15 @@ def recover_host() -> Workflow[NoParams, NoState]:
 
 @dataclass(frozen=True, slots=True)
 class _Situation:
-    """The rows that one call of the step has read. servers, evacuations: the unfinished ones, by server."""
+    """The rows that one call of the step has read.
+
+    servers, evacuations: the unfinished ones, by server. known: the uuids of the migrations that a plan accounts for.
+    """
 
     batch: Batch
     servers: Mapping[str, Server]
     evacuations: Mapping[str, Migration]
+    known: frozenset[str]
     shared_storage: bool
     forced_down: bool
 
@@ -86,7 +90,7 @@ def evacuate(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     members.sort(key=get_rank)
     ready = _select(api, run, now, members) if batch.status == "running" else {}
     if ready or tuple(members) != batch.servers:
-        return Parked((), _SOON_S, partial(_store, api, run, members, ready))
+        return Parked((), _SOON_S, partial(_store, api, run, now, members, ready))
     if any(member.status == "moving" for member in members):
         return Parked((), _POLL_S)
     is_over = batch.status == "cancelling" or not (_has_work(members) or expects_more)
@@ -101,20 +105,22 @@ def _list_unfinished(members: Sequence[Member]) -> list[str]:
     return [member.server for member in members if member.status in ("waiting", "moving")]
 
 
+def _list_evacuations(connection: Connection) -> list[Migration]:
+    """Return the evacuations in progress, and those whose old host has not returned."""
+    return [row for row in migrations.list_unfinished(connection) if row.migration_type == plan.WAY]
+
+
 def _read_situation(api: ApiContext, run: BatchRun, batch: Batch, members: Sequence[Member]) -> _Situation:
     database = api.cells.database(run.database)
     with database.read() as connection:  # before the servers, whose rows change when an evacuation ends
-        under_way = {
-            row.instance_uuid: row
-            for row in migrations.list_unfinished(connection)
-            if row.migration_type == "evacuation" and row.status != "done"
-        }
+        rows = _list_evacuations(connection)
     found = {server.uuid: server for server in servers.get_many(database, _list_unfinished(members))}
     agent = hosts.get_agent_uncached(api, batch.host)
     return _Situation(
         batch,
         {uuid: server for uuid, server in found.items() if not server.deleted},
-        under_way,
+        {row.instance_uuid: row for row in rows if row.status != "done"},
+        frozenset(row.uuid for row in rows),
         modes.load(api.cells.api).get(batch.host).shared_storage,
         agent is not None and agent.forced_down,
     )
@@ -246,12 +252,9 @@ def _build_move(api: ApiContext, server: Server, member: Member, choice: Choice,
 
 
 def _store(
-    api: ApiContext,
-    run: BatchRun,
-    members: list[Member],
-    ready: Mapping[str, tuple[Server, Move]],
-    connection: Connection,
+    api: ApiContext, run: BatchRun, now: _Situation, members: list[Member], ready: _Starts, connection: Connection
 ) -> None:
+    ready = ready and _omit_outdated(connection, now, ready)
     batch = move_batches.read(connection, run.subject, lock=True)
     if batch.status == "running":
         members = [
@@ -259,6 +262,15 @@ def _store(
             for each in members
         ]
     move_batches.set_members(connection, batch.uuid, members)
+
+
+def _omit_outdated(connection: Connection, now: _Situation, ready: _Starts) -> _Starts:
+    """Leave for the next plan the servers whose destination another recovery has chosen meanwhile."""
+    host_recoveries.lock_evacuating(connection)  # before the batch, as an order does
+    taken = {
+        row.dest_compute for row in _list_evacuations(connection) if row.dest_compute and row.uuid not in now.known
+    }
+    return {uuid: (server, move) for uuid, (server, move) in ready.items() if move.to_host not in taken}
 
 
 def _start(

@@ -7,15 +7,11 @@ it. For the same reason, one member of an affinity group moves before the others
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.ha.destinations import MAX_ATTEMPTS, Choice, Rank, get_rank
+from kilonova.compute.ha.destinations import MAX_ATTEMPTS, PRECEDENCE_S, Choice, Rank, get_rank
 from kilonova.core import clock
 from kilonova.db.queries.move_batches import Member
-
-_PRECEDENCE_S: Final = 120.0
-"""Seconds for which an evacuation delays less important ones."""
 
 
 def awaits_retry(api: ApiContext, member: Member) -> bool:
@@ -37,7 +33,7 @@ def list_unblocked(members: Sequence[Member]) -> list[Member]:
 
 
 def list_next(api: ApiContext, members: Sequence[Member], choices: Mapping[str, Choice]) -> list[Member]:
-    """Return the servers that may start now. members: those of all hosts that are being evacuated."""
+    """Return the servers that may start now. members: those of all hosts that are being fenced or evacuated."""
     waiting = (each for each in members if each.status == "waiting" and not each.awaits_room)
     placed = [each for each in waiting if each.server in choices and choices[each.server].host]
     ready = [
@@ -51,7 +47,7 @@ def list_next(api: ApiContext, members: Sequence[Member], choices: Mapping[str, 
 
 
 def _has_precedence(member: Member) -> bool:
-    return member.status == "moving" and (member.busy_since is None or clock.age(member.busy_since) < _PRECEDENCE_S)
+    return member.status == "moving" and (member.busy_since is None or clock.age(member.busy_since) < PRECEDENCE_S)
 
 
 def _get_ranks(members: Sequence[Member]) -> dict[str, Rank]:

@@ -4,11 +4,13 @@ import json
 
 import pytest
 
+from kilonova.compute.ha.destinations import PRECEDENCE_S
 from kilonova.compute.servers import resize
+from kilonova.conductor.ha.monitor import HostMonitor
 from kilonova.core import states
 from kilonova.lab.faults.fencing import LabFencing
 from kilonova.virt.simulated.driver import SimulatedDriver
-from kilonova.workflows.moves import batch_steps
+from kilonova.workflows.moves import batch_steps, recovery
 from tests.scenario import scheduler_commands
 from tests.scenario.lab_helpers import LAB, add_fault, clear_faults
 from tests.scenario.move_helpers import boot_on, get_status_and_host, service_of
@@ -210,6 +212,29 @@ def test_room_goes_by_priority_among_hosts_that_fail_together(here, command, del
     assert [host for _, host in locate(here, high + low)] == [THREE, THREE, THREE, ONE, ONE]
 
 
+@pytest.mark.parametrize("is_fenced", [True, False])
+def test_servers_wait_for_a_while_for_the_fencing_of_a_host_with_more_important_ones(
+    here, command, monkeypatch, is_fenced
+):
+    low, high = add(here, ONE, priority=10), add(here, TWO, priority=90)
+    for host in (THREE, FOUR):
+        add(here, host, 2, policy="off")
+    command("ha", "enable", THREE)  # so the plan keeps the room on this broken host
+    add_fault(here, "driver-error", call="spawn", host=THREE)
+    delayed, start = {TWO}, HostMonitor._start_attempt
+    monkeypatch.setattr(
+        HostMonitor, "_start_attempt", lambda self, one, **how: one.host in delayed or start(self, one, **how)
+    )
+    for host in (ONE, TWO):
+        fail(here, command, host)
+    wait_for(here, "evacuating", ONE)
+    here.advance(PRECEDENCE_S / 2)
+    if is_fenced:
+        delayed.clear()
+    wait_for(here, "done", TWO if is_fenced else ONE)
+    assert [host for _, host in locate(here, high + low)] == ([FOUR, ONE] if is_fenced else [TWO, FOUR])
+
+
 def test_an_affinity_group_goes_to_a_host_with_room_for_all_of_it_or_waits(here, command):
     members = add(here, ONE, 2, group=create_group(here))
     single = add(here, ONE, priority=10)
@@ -235,6 +260,45 @@ def test_an_affinity_group_is_not_split_by_a_host_that_refuses_one_member(here, 
     fail(here, command, ONE, "--shared-storage")
     wait_for(here, "done")
     assert (locate(here, members), len(list_destinations(here))) == ([("ACTIVE", TWO)] * 2, 4)
+
+
+def test_an_affinity_group_is_not_split_by_a_server_that_has_failed_elsewhere(here, command):
+    single, members = add(here, ONE), add(here, ONE, 2, group=create_group(here))
+    add(here, TWO, 2, policy="off")
+    add(here, THREE, policy="off")
+    disable(here, FOUR)
+    command("ha", "enable", TWO)  # so the older server tries this broken host first
+    add_fault(here, "driver-error", call="spawn", host=TWO)
+    fail(here, command)
+    wait_for(here, "incomplete")
+    assert [host for _, host in locate(here, members + single)] == [THREE, THREE, ONE]
+
+
+@pytest.mark.parametrize("is_outdated", [False, True])
+def test_an_affinity_group_is_not_split_by_the_recovery_of_another_host(here, command, monkeypatch, is_outdated):
+    members, single = add(here, ONE, 2, group=create_group(here)), add(here, TWO)
+    add(here, THREE, policy="off")
+    disable(here, FOUR)
+    add_fault(here, "driver-delay", host=THREE, seconds=10)
+    plans, store = [], recovery._store
+
+    def store_late(api, run, now, records, ready, connection):
+        """Store nothing for the second host until the group moves, and then its first plan or its latest."""
+        if now.batch.host != TWO:
+            return store(api, run, now, records, ready, connection)
+        plans.append((now, records, ready))
+        if now.evacuations:
+            monkeypatch.setattr(recovery, "_store", store)
+            store(api, run, *plans[0 if is_outdated else -1], connection)
+        return None
+
+    monkeypatch.setattr(recovery, "_store", store_late)
+    fail(here, command, TWO)
+    wait_for(here, "evacuating", TWO)
+    fail(here, command, ONE)
+    wait_for(here, "done", ONE)
+    wait_for(here, "incomplete", TWO)
+    assert [host for _, host in locate(here, members + single)] == [THREE, THREE, TWO]
 
 
 @pytest.mark.parametrize("by_aggregate", [True, False])
