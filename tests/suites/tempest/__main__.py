@@ -40,6 +40,11 @@ SHORT: Final = (
     r"(flavors|keypairs|limits|security_groups|.*test_(aggregates|quotas|servers_negative|server_tags))"
 )
 """Tests that need little time: see `--short`."""
+_BY_CLASS = r"(?!neutron_tempest_plugin\.api\.test_routers\.Routers(IpV6)?Test\.)([^.]*\.)*"
+"""The tests of a class run in one process, because they may use the same VLAN.
+
+Two classes are spread: each keeps 11 routers in its project, and Neutron's default quota is 10.
+"""
 
 
 @dataclass(frozen=True)
@@ -92,7 +97,7 @@ def run(folder: Path, chosen: str, processes: int) -> dict[str, Result]:
     (package,) = PROGRAMS.parent.glob("lib/python3*/site-packages")
     stestr: list[str | Path] = [
         PROGRAMS / "stestr",
-        "--parallel-class",  # tempest's default: tests of one class may use the same VLAN
+        f"--group-regex={_BY_CLASS}",
         "--test-path",
         package / "tempest/test_discover",
         "--top-dir",
