@@ -7,7 +7,6 @@ from pathlib import Path
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import format_version
 from tests.openstack.access import User
-from tests.openstack.setup import populate
 from tests.suites.tempest.__main__ import ROOT
 
 FIXED = "10.100.0.0/16"
@@ -72,5 +71,7 @@ def _allow_automatic_networks(admin, public):
 
 def _image(admin, name, state):
     """Return the id of an image, which is a copy of tiny if it is new."""
+    from tests.openstack.setup import populate  # needs the cloud, and tests are also collected without it
+
     populate.image(name, state / "tiny.qcow2")
     return admin.image.get(f"/images?name={name}")["images"][0]["id"]

@@ -188,6 +188,12 @@ def test_a_part_that_is_named_like_a_directory_finds_its_tests():
     assert run_parts.list_test_modules(PARTS["examples"]) == {"tests/suites/test_examples.py"}
 
 
+@pytest.mark.integration
+def test_a_part_with_a_cloud_finds_its_tests_before_that_runs(monkeypatch):
+    monkeypatch.delenv("OS_PASSWORD", raising=False)
+    assert run_parts.list_test_modules(PARTS["openstack-fencing"]) == {"tests/openstack/test_high_availability.py"}
+
+
 def test_parts_overlap_only_within_the_cores_and_without_a_common_lock():
     servers, chaos, guests, slow = (PARTS[name] for name in ("servers", "chaos-fixed", "guests", "slow"))
     assert run_parts.find_next([chaos, guests], [servers], 3) is guests
