@@ -65,13 +65,14 @@ def recover_host() -> Workflow[NoParams, NoState]:
 class _Situation:
     """The rows that one call of the step has read.
 
-    servers, evacuations: the unfinished ones, by server. known: the uuids of the migrations that a plan accounts for.
+    servers, evacuations: the unfinished ones, by server.
+    known_evacuations: the uuids of the migrations that a plan accounts for.
     """
 
     batch: Batch
     servers: Mapping[str, Server]
     evacuations: Mapping[str, Migration]
-    known: frozenset[str]
+    known_evacuations: frozenset[str]
     shared_storage: bool
     forced_down: bool
 
@@ -266,10 +267,9 @@ def _store(
 
 def _omit_outdated(connection: Connection, now: _Situation, ready: _Starts) -> _Starts:
     """Leave for the next plan the servers whose destination another recovery has chosen meanwhile."""
-    host_recoveries.lock_evacuating(connection)  # before the batch, as an order does
-    taken = {
-        row.dest_compute for row in _list_evacuations(connection) if row.dest_compute and row.uuid not in now.known
-    }
+    host_recoveries.lock_evacuating(connection)  # `ha cancel` also locks a recovery before its batch
+    added = (row for row in _list_evacuations(connection) if row.uuid not in now.known_evacuations)
+    taken = {row.dest_compute for row in added if row.dest_compute}
     return {uuid: (server, move) for uuid, (server, move) in ready.items() if move.to_host not in taken}
 
 
@@ -297,7 +297,8 @@ def on_end(api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Wr
 
     def write(connection: Connection) -> None:
         latest = host_recoveries.find_latest(connection, host)
-        recovery = latest and host_recoveries.lock(connection, latest.uuid)  # before the batch, as an order does
+        # `ha cancel` also locks a recovery before its batch. The opposite order here could deadlock with it.
+        recovery = latest and host_recoveries.lock(connection, latest.uuid)
         end_batch(connection)
         if recovery is not None and recovery.batch == run.subject:
             batch = move_batches.read(connection, run.subject)
