@@ -86,6 +86,17 @@ def test_a_cold_migration_goes_to_the_named_host_from_2_56_on(here: RunningCloud
     act_and_wait(here.admin.at("2.55"), server, "migrate", {"host": "nowhere"}, "VERIFY_RESIZE")
 
 
+def test_an_ephemeral_disk_cannot_become_smaller(here):
+    for size in (1, 2):
+        sizes = {"ram": 512, "vcpus": 1, "disk": 1, "OS-FLV-EXT-DATA:ephemeral": size}
+        here.admin.ok("POST", "/flavors", {"flavor": {"name": f"e{size}", "id": f"e{size}", **sizes}})
+    server = boot(here.demo, flavorRef="e1")["id"]
+    assert "the ephemeral disk has 1 GiB, and flavor m1.small allows 0" in refusal(
+        here.demo, 400, server, "resize", SMALL
+    )
+    assert act_and_wait(here.demo, server, "resize", {"flavorRef": "e2"}, "VERIFY_RESIZE")["flavor"]["id"] == "e2"
+
+
 def test_a_resize_that_is_refused_changes_nothing(here: RunningCloud) -> None:
     server = boot(here.demo, **SMALL)["id"]
     source = host_of(here, server)

@@ -6,6 +6,7 @@ from tests.openstack.access import ETC, User, control, wait_long
 from tests.takeover.fake_servers import CELL1, FakeCloud
 
 CACHE_PORT = 11212
+LARGER_WITH_EPHEMERAL = "larger"
 _QUIET = f"""
 [DEFAULT]
 periodic_enable = false
@@ -69,6 +70,7 @@ class PristineCloud(FakeCloud):
         operator.create("flavor", name="private", id="p", **sizes, **{"os-flavor-access:is_public": False})
         operator.post("/flavors/p/os-extra_specs", {"extra_specs": {"hw:watchdog_action": "reset"}})
         operator.post("/flavors/p/action", {"addTenantAccess": {"tenant": project}})
+        operator.create("flavor", name="larger", id=LARGER_WITH_EPHEMERAL, **sizes | {"ram": 4096, "disk": 40})
         operator.create("flavor", name="huge", id="huge", vcpus=999, ram=1, disk=1)
         aggregate = operator.post("/os-aggregates", {"aggregate": {"name": "east", "availability_zone": "east"}})
         operator.post(f"/os-aggregates/{aggregate['aggregate']['id']}/action", {"add_host": {"host": CELL1[2]}})

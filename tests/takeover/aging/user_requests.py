@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
 from tests.openstack.access import ETC, User, wait_long
+from tests.takeover.aging.pristine import LARGER_WITH_EPHEMERAL
 from tests.takeover.aging.real_kilonova import URLS
 
 _TEXTS = ("web 🚀", "🚀" * 60, "ü" * 255, "x" * 255, "Grüße", "cafe\u0301", "'; --", "日本語")
@@ -87,7 +88,8 @@ def pause(session, server, random):
 
 
 def resize(session, server, random):
-    session.act(server.uuid, "resize", {"flavorRef": "3"}, "VERIFY_RESIZE")
+    flavor = LARGER_WITH_EPHEMERAL if session.show(server.uuid)["flavor"]["ephemeral"] else "3"  # disks cannot shrink
+    session.act(server.uuid, "resize", {"flavorRef": flavor}, "VERIFY_RESIZE")
     session.call("POST", f"/servers/{server.uuid}/action", {random.choice(("confirmResize", "revertResize")): None})
     wait_long(lambda: session.show(server.uuid)["status"] != "VERIFY_RESIZE", seconds=90)  # a confirmation has no task
     session.becomes(server.uuid, "ACTIVE")
