@@ -24,6 +24,7 @@ _MAX_SQL_PATHS: Final = 256 * 256
 """The most ways in which a simple expression may match at one position. MariaDB tries each of them."""
 _LAST_CASED: Final = 0x1E943
 _TOO_LARGE: Final = "it is too long or repeats too much"
+_CHARACTERS: Final = ("LITERAL", "NOT_LITERAL", "ANY", "IN")
 _UNSUPPORTED: Final = {
     "ASSERT": "look-around is not supported", "ASSERT_NOT": "look-around is not supported",
     "FAILURE": "look-around is not supported", "GROUPREF": "back references are not supported",
@@ -65,12 +66,17 @@ def compile_matcher(pattern: str) -> Callable[[str], bool]:
 
     if len(pattern) > _MAX_LENGTH:
         raise PatternRefused(pattern=pattern[:50] + "…", why=_TOO_LARGE)
-    schema = {"type": "string", "pattern": _Translator(pattern, None).translate()}
+    translator = _Translator(pattern, None)
+    expression = translator.translate()
+    if translator.has_word_boundary:
+        expression = _PaddedTranslator(pattern, None).translate()
+    schema = {"type": "string", "pattern": expression}
     options = jsonschema_rs.RegexOptions(size_limit=_MAX_COMPILED)
     try:
-        return jsonschema_rs.Draft4Validator(schema, pattern_options=options).is_valid
+        matches = jsonschema_rs.Draft4Validator(schema, pattern_options=options).is_valid
     except (ValueError, jsonschema_rs.ValidationError):
         raise PatternRefused(pattern=pattern, why=_TOO_LARGE) from None
+    return (lambda text: matches(_pad(text))) if translator.has_word_boundary else matches
 
 
 def sql_regexp(pattern: str, text: str | None) -> bool:
@@ -123,6 +129,7 @@ class _Translator:
     def __init__(self, pattern: str, dialect: str | None) -> None:
         self.pattern, self.dialect = pattern, dialect
         self.is_simple, self.paths = len(pattern) <= _MAX_SQL_BOUND, 1
+        self.has_word_boundary = False
 
     def translate(self) -> str:
         tree = _parse(self.pattern)
@@ -156,14 +163,14 @@ class _Translator:
         raise PatternRefused(pattern=self.pattern, why=_UNSUPPORTED.get(kind, "its syntax is not supported"))
 
     def _repeat(self, low: int, high: int | None, nodes: Any, flags: int) -> str:
-        is_one_character = len(nodes) == 1 and str(nodes[0][0]) in ("LITERAL", "NOT_LITERAL", "ANY", "IN")
+        is_one_character = len(nodes) == 1 and str(nodes[0][0]) in _CHARACTERS
         self.is_simple &= is_one_character and max(low, high or 0) <= _MAX_SQL_BOUND // 8  # PostgreSQL unrolls bounds
         self.paths *= 256 if high is None else high - low + 1
         return f"(?:{self._sequence(nodes, flags)}){{{low},{'' if high is None else high}}}"
 
     def _anchor(self, name: str, flags: int) -> str:
         if "BOUNDARY" in name:
-            self.is_simple = False
+            self.is_simple, self.has_word_boundary = False, True
             return r"\b" if name == "AT_BOUNDARY" else r"\B"
         anchor = "^" if "BEGINNING" in name else "$"
         if flags & re.MULTILINE and not name.endswith("STRING"):
@@ -197,6 +204,23 @@ class _Translator:
         if point > 0x7F or chr(point).isalnum():
             return chr(point)
         return f"\\u{point:04x}" if self.dialect == "postgresql" else f"\\x{point:02x}"
+
+
+class _PaddedTranslator(_Translator):
+    """A translation for text from `_pad`. Our engine finds word boundaries only between ASCII characters."""
+
+    def translate(self) -> str:
+        return rf"^(?:(?:[^\n]|\n){{3}})*{super().translate()}"
+
+    def _node(self, kind: str, value: Any, flags: int) -> str:
+        text = super()._node(kind, value, flags)
+        return rf"[a \n]{text}[a \n]" if kind in _CHARACTERS else text
+
+
+def _pad(text: str) -> str:
+    """Put each character between two ASCII characters of its kind: part of a word, line break, or other."""
+    pads = ("a" if char.isalnum() or char == "_" else "\n" if char == "\n" else " " for char in text)
+    return "".join([f"{pad}{char}{pad}" for pad, char in zip(pads, text, strict=True)])
 
 
 def _list_other_cases(low: int, high: int) -> list[str]:

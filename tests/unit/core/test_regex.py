@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,27 @@ from kilonova.sql.engine import Database
 def test_an_expression_is_found_anywhere(pattern: str, text: str, found: bool) -> None:
     assert compile_matcher(pattern)(text) is found
     assert sql_regexp(pattern, text) is found
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        r"\brg",
+        r"\Brg",
+        r"\bä",
+        r"т\b",
+        r"\ba\b",
+        r"\b \b",
+        r"^\b.{5}\b$",
+        r"(?m)^\bb$",
+        r"(?s)\b.\bb",
+        r"x|\B-",
+        r"\b\W",
+    ],
+)
+def test_word_boundaries_are_those_of_python_in_every_alphabet(pattern):
+    for text in ("Ärger", "-rg", "bä", "тест-1", "тесты", "a", "ä a", "äa", "a\nb", "ä_", "😀-", "٣-", "é"):
+        assert compile_matcher(pattern)(text) is bool(re.search(pattern, text, re.IGNORECASE)), text
 
 
 @pytest.mark.parametrize("pattern", ["", "(", "*", "[a", "a{2,1}", r"\p{L}", "(?<n>a)", "a{99999999999}", "(" * 5000])
