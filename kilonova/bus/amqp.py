@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import importlib
 import logging
+import re
 import socket
 import threading
 import warnings
@@ -134,13 +135,19 @@ def check_options(options: cfg.ConfigOpts, groups: Groups) -> None:
 
 def parse_url(options: cfg.ConfigOpts) -> Any:
     """Return the library's TransportURL of a bus's options."""
-    return messaging.TransportURL.parse(options)
+    found = re.fullmatch(r"(\w+://)([^/?#]*)(.*)", options.transport_url, re.DOTALL)
+    if not found or "[" not in found[2]:
+        return messaging.TransportURL.parse(options)
+    # Python's URL parser refuses an IPv6 address beside other hosts, so it gets one host at a time.
+    url, *others = (messaging.TransportURL.parse(options, found[1] + host + found[3]) for host in found[2].split(","))
+    url.hosts.extend(host for other in others for host in other.hosts)
+    return url
 
 
 def _check_url(options: cfg.ConfigOpts) -> None:
     """Raise ConfigError if the transport URL is invalid. The message has no part of it, which may be a password."""
     try:
-        url = messaging.TransportURL.parse(options)
+        url = parse_url(options)
         for host in url.hosts:
             (host.hostname or "").encode("idna")  # as sockets do
         usable = url.transport == "rabbit" and all(0 <= (host.port or 0) <= 65535 for host in url.hosts)
@@ -168,7 +175,7 @@ def _list_missing_durability_options(rabbit: Any) -> list[str]:
 
 def _parse_brokers(options: cfg.ConfigOpts) -> tuple[list[tuple[str, int]], str]:
     """Return the broker addresses as (host, port) pairs, and as text for log lines, without credentials."""
-    url = messaging.TransportURL.parse(options)
+    url = parse_url(options)
     addresses = [(host.hostname or "localhost", host.port or 5672) for host in url.hosts] or [("localhost", 5672)]
     return addresses, f"{', '.join(f'{host}:{port}' for host, port in addresses)} /{url.virtual_host or ''}"
 
@@ -202,7 +209,7 @@ class AmqpBus:
         self._timeouts["heartbeat"] = min(conf.rpc_response_timeout, _HEARTBEAT_TIMEOUT)
         self._retries = _CLIENT_RETRIES if for_clients else None
         self._addresses, self._brokers = _parse_brokers(options)
-        self._transport = messaging.get_rpc_transport(options)
+        self._transport = messaging.get_rpc_transport(options, parse_url(options))
         self._nodes = node_failover.install(self._transport, self._retries)
         self._node_timeout = amqp_timeouts.get_timeout(options.oslo_messaging_rabbit.heartbeat_timeout_threshold)
         self._node_check = PeriodicTasks([Task("broker-check", self._node_timeout / 4, self._check_node)], log_failure)

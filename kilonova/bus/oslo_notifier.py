@@ -12,7 +12,7 @@ import oslo_messaging as messaging
 from oslo_config import cfg
 
 from kilonova.bus import node_failover, transient_queues
-from kilonova.bus.amqp import check_options, read_library_options
+from kilonova.bus.amqp import check_options, parse_url, read_library_options
 from kilonova.bus.notification_sender import Notification
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import from_message
@@ -94,7 +94,7 @@ class Notifier:
     """The `Sender` that uses oslo.messaging. It waits for an unreachable broker as the option `retry` allows."""
 
     def __init__(self, options: cfg.ConfigOpts, versioned_topics: tuple[str, ...]) -> None:
-        self._transport = messaging.get_notification_transport(options)
+        self._transport = messaging.get_notification_transport(options, parse_url(options))
         self._nodes: node_failover.Nodes | None = None
         if _BROKER_DRIVERS & set(options.oslo_messaging_notifications.driver):
             self._nodes = node_failover.install(self._transport)

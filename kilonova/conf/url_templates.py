@@ -52,11 +52,12 @@ def _expand(url: str, configured: str | None, option: str) -> str:
 
 def _list_values(url: str) -> dict[str, str]:
     """Return the variables that a URL defines. Those of each of several hosts are numbered from 1."""
-    parts = urlsplit(url)
+    parts = urlsplit(re.sub(r"(?<=://)[^/?#]*", "", url, count=1))  # it refuses an IPv6 address beside other hosts
+    authorities = re.split(r"[/?#]", url.partition("://")[2])[0]
     values = {"scheme": parts.scheme, "path": parts.path.lstrip("/"), "query": parts.query, "fragment": parts.fragment}
-    values |= _split_authority(parts.netloc, "")
-    if "," in parts.netloc:
-        for number, authority in enumerate(parts.netloc.split(","), 1):
+    values |= _split_authority(authorities, "")
+    if "," in authorities:
+        for number, authority in enumerate(authorities.split(","), 1):
             values |= _split_authority(authority, str(number))
     return values
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -16,6 +17,7 @@ from kilonova.bus import amqp, calls, queue_manager
 from kilonova.bus.amqp import AmqpBus, build_messaging_options
 from kilonova.bus.interface import BrokerUnavailable, BrokerUnreachable, NoConsumer, RpcTimeout
 from kilonova.conf.load import ConfigError, load
+from kilonova.conf.url_templates import expand_transport_url
 from kilonova.core import log
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from tests.deploy.balancer import Balancer
@@ -114,6 +116,16 @@ def test_a_url_may_have_the_drivers_options_and_several_kinds_of_hosts(tmp_path)
     assert options(tmp_path, url=url).transport_url == url
 
 
+@pytest.mark.parametrize("account", ["", "u:p@"])
+@pytest.mark.parametrize("hosts", [("[::1]", "b"), ("a", "[::2]"), ("[::1]", "[::2]")])
+def test_an_ipv6_address_may_stand_beside_other_hosts(tmp_path, account, hosts):
+    url = f"rabbit://{','.join(f'{account}{host}:5671' for host in hosts)}/v?ssl=1"
+    parsed = amqp.parse_url(options(tmp_path, url=url))
+    assert [(host.hostname, host.port) for host in parsed.hosts] == [(host.strip("[]"), 5671) for host in hosts]
+    assert (parsed.virtual_host, parsed.query) == ("v", {"ssl": "1"})
+    assert expand_transport_url("{scheme}://{hostname2},{hostname1}/{path}", url) == f"rabbit://{hosts[1]},{hosts[0]}/v"
+
+
 @pytest.mark.parametrize(
     ("text", "words"),
     [
@@ -141,6 +153,13 @@ def test_connecting_to_a_broker_needs_no_consumer(bus: AmqpBus) -> None:
     bus.connect()
     with pytest.raises(NoConsumer):
         bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
+
+
+@pytest.mark.rabbitmq
+def test_a_broker_is_reached_beside_an_ipv6_address(rabbit_url):
+    with closing(AmqpBus(load([], {"transport_url": rabbit_url.replace("://", "://u:p@[::1]:1,")}))) as bus:
+        bus.connect()
+        assert bus._brokers.startswith("::1:1, 127.0.0.1:")
 
 
 @pytest.mark.rabbitmq
