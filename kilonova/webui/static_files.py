@@ -18,7 +18,13 @@ DOCUMENTS: Final = {"/": "index.html", "/docs": "index.html"}
 """Maps the URL paths of the web UI's pages to their HTML files."""
 
 _FOLDER: Final = Path(__file__).with_name("browser")
-_TYPES: Final = {".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
+_TYPES: Final = {
+    ".css": "text/css",
+    ".html": "text/html",
+    ".js": "text/javascript",
+    ".mjs": "text/javascript",
+    ".svg": "image/svg+xml",
+}
 _IMPORT_MAP: Final = re.compile(rb'<script type="importmap">(.*?)</script>', re.DOTALL)
 _REFUSED: Final = re.compile(r";\s*q=0(\.0*)?\s*$")
 _HEADERS: Final = (

@@ -3,7 +3,7 @@ import { h } from "preact";
 import htm from "./vendor/htm/htm.module.js";
 
 export { Fragment, render } from "preact";
-export * from "./vendor/preact/hooks.module.js";
+export * from "./vendor/preact/hooks.mjs";
 export const html = htm.bind(h);
 
 /** A message of the API, with the commands between its backticks as code. */

@@ -1,5 +1,5 @@
 /** The panel beside the map, and the addresses that choose its contents. */
-import { html, useEffect } from "../ui.js";
+import { html, useLayoutEffect } from "../ui.js";
 
 /** The address of the view. query: host, plan, and the limits of a rebalancing. */
 export const linkTo = (query) => `#/hosts?${new URLSearchParams(query)}`.replace(/\?$/, "");
@@ -27,7 +27,8 @@ export function Panel({ title, onClose, children }) {
 
 /** Mark the {servers, hosts} of a plan or a batch on the map, for as long as the component is shown. */
 export function useMarks(setMarked, marked) {
-  useEffect(() => {
+  // The cleanup of a plain effect is deferred, and could remove the marks of the next panel.
+  useLayoutEffect(() => {
     setMarked(marked);
     return () => setMarked(null);
   }, [marked]);
