@@ -136,6 +136,8 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --extra mysqlclient -c requirements/dev.lock pyproject.toml -o requirements/mysqlclient.lock
 	$(UV_COMPILE) $(addprefix --extra ,keys libvirt mysql mysqlclient ports postgresql rabbitmq tracing volumes) --group build --no-emit-package yappi \
 		-c requirements/volumes.lock -c requirements/libvirt.lock -c requirements/mysqlclient.lock pyproject.toml -o requirements/production.lock
+	$(UV_COMPILE) $(addprefix --extra ,keys mysql ports postgresql rabbitmq tracing volumes) --group build --group earlier-releases \
+		--no-emit-package yappi -c requirements/production.lock pyproject.toml -o requirements/system.lock
 	$(UV_COMPILE) --group kolla-images -c requirements/production.lock -o requirements/kolla-images.lock
 	$(UV_COMPILE) --group kolla --no-deps -o requirements/kolla.lock
 	$(UV_COMPILE) --group kolla-ansible -o requirements/kolla-ansible.lock
@@ -153,7 +155,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(addprefix .venv-,client peers kolla-ansible suites heat interop examples tools bench-nova openstack manila-cyborg consumers nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(addprefix .venv-,client peers system kolla-ansible suites heat interop examples tools bench-nova openstack manila-cyborg consumers nova nova-releases pythons) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always
@@ -177,16 +179,27 @@ $(VENV)/.volumes: $(VENV)/.dev requirements/volumes.lock
 	@sh tools/venv.sh $(VENV) requirements/volumes.lock
 	@touch $@
 
+$(VENV)/.libvirt: $(VENV)/.dev requirements/libvirt.lock
+	@sh tools/venv.sh $(VENV) requirements/libvirt.lock
+	@touch $@
+
 $(VENV)/.mysqlclient: $(VENV)/.dev requirements/mysqlclient.lock
 	@sh tools/venv.sh $(VENV) requirements/mysqlclient.lock
 	@touch $@
 
-$(VENV)/.bench: $(VENV)/.mysqlclient requirements/bench.lock
+$(VENV)/.bench: $(VENV)/.mysqlclient .venv-system/.done requirements/bench.lock
 	@sh tools/venv.sh $(VENV) requirements/bench.lock
 	@touch $@
 
 .venv-%/.done: requirements/%.lock tools/venv.sh
 	@sh tools/venv.sh $(@D) $<
+	@touch $@
+
+# The distribution's Python runs the agents of test clouds, because only it has Ceph's bindings, and earlier releases.
+.venv-system/.done: requirements/system.lock pyproject.toml | $(VENV)/.dev
+	@$(VENV)/bin/uv venv --quiet --clear --python /usr/bin/python3 $(@D)
+	@$(VENV)/bin/uv pip sync --quiet --python $(@D) --compile-bytecode --require-hashes $<
+	@$(VENV)/bin/uv pip install --quiet --python $(@D) --no-deps --no-build-isolation --editable .
 	@touch $@
 
 .venv-tools/.done: tools/environment.yml

@@ -54,7 +54,7 @@ class Part:
     @property
     def targets(self) -> list[str]:
         """The make targets that install what it needs."""
-        return [".venv/.volumes" if self.cloud else ".venv/.dev", *self.install]
+        return [*((".venv/.volumes", ".venv-system/.done") if self.cloud else (".venv/.dev",)), *self.install]
 
     @property
     def locks(self) -> set[str]:

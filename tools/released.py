@@ -56,6 +56,10 @@ def find_example_configurations(directory: Path) -> list[Path]:
     return [*directory.glob("examples/config/*.conf"), *directory.glob("docs/operate/examples/*.conf")]
 
 
-def environment_of(directory: Path) -> dict[str, str]:
-    """Return the environment variables that make Python import Kilonova from `directory`, not this checkout."""
-    return {"PYTHONPATH": str(directory), "PYTHONSAFEPATH": "1"}
+def environment_of(directory: Path, *, system_python: bool = True) -> dict[str, str]:
+    """Return the environment variables that make Python import Kilonova from `directory`, not this checkout.
+
+    system_python: also switch to the Python of `.venv-system`. Earlier releases do not run on the newest Python.
+    """
+    path = f"{directory}:{ROOT}/tools/system_python" if system_python else str(directory)
+    return {"PYTHONPATH": path, "PYTHONSAFEPATH": "1"}

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Makes or renews a virtual environment from a lock file, with any Python 3.11 or newer that is in PATH.
+# Makes or renews a virtual environment from a lock file, with the Python of .python-version if that is in PATH,
+# and else with any Python 3.11 or newer.
 #
 #   tools/venv.sh DIRECTORY [LOCKFILE [editable]]
 #
@@ -76,7 +77,7 @@ if [ -n "${PYTHON:-}" ]; then
         create
     fi
 elif ! works "$dir/bin/python"; then # none yet, half-made, or its Python is gone
-    find_python python3 python3.11 python3.12 python3.13 python3.14 python3.15 python
+    find_python "python$(cat .python-version)" python3 python3.14 python3.13 python3.12 python3.11 python
     create
 fi
 [ -n "$lock" ] || exit 0

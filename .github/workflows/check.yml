@@ -22,6 +22,8 @@ jobs:
         with:
           fetch-depth: 0  # the upgrade tests run earlier releases
       - run: git config --system --add safe.directory "$PWD"
+      - uses: astral-sh/setup-uv@v6
+      - run: uv python install && echo "$HOME/.local/bin" >>"$GITHUB_PATH"  # that of .python-version
       - run: bash .ci/run
   python:
     runs-on: ubuntu-24.04
@@ -29,13 +31,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        version: ["3.12", "3.13", "3.14", "3.15"]
+        version: ["3.11", "3.12", "3.13", "3.14"]
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.version }}
-      - run: make test
+      - run: make test PYTHON=python
   action:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

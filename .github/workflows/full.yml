@@ -31,7 +31,7 @@ jobs:
           fetch-depth: 0  # the upgrade tests run earlier releases
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -59,6 +59,8 @@ jobs:
         with:
           init-shell: none
       - run: git config --system --add safe.directory "$PWD"
+      - uses: astral-sh/setup-uv@v6
+      - run: uv python install && echo "$HOME/.local/bin" >>"$GITHUB_PATH"  # that of .python-version
       - run: .ci/with-services make test-full "PARTS=$PART"
         env:
           PART: ${{ matrix.name }}

@@ -86,7 +86,7 @@ def measure_registration(environment: Mapping[str, str], hosts: int) -> Round:
 
 def compare_with_release(directory: Path, args: argparse.Namespace, foreign: list[float]) -> Iterator[str]:
     """Yield the table of the start of `kilonova up` beside that of an earlier release."""
-    both = ({}, released.environment_of(released.export(RELEASE, directory / RELEASE)))
+    both = [released.environment_of(code) for code in (released.ROOT, released.export(RELEASE, directory / RELEASE))]
     starts = [partial(measure_start, environment) for environment in both]
     run_in_turns(1, *starts)  # compiles the modules
     with servers.watch_other_work(foreign):

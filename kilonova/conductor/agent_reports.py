@@ -239,7 +239,7 @@ def send_metrics(notifications: Notifications, nodes: Sequence[MeasuredNode], me
 
 def _build_metrics(node: MeasuredNode, metrics: HostMetrics, *, versioned: bool) -> dict[str, Any]:
     host = {"host": node.host, "host_ip": node.host_ip, "nodename": node.node}
-    rows = [row | {"source": metrics.source} for row in metrics.list_for_host(node.host)]
+    rows: list[dict[str, Any]] = [row | {"source": metrics.source} for row in metrics.list_for_host(node.host)]
     if not versioned:  # where percentages are fractions
         rows = [row | {"value": row["value"] / 100} if row["name"].endswith(".percent") else row for row in rows]
         return host | {"metrics": [row | {"timestamp": clock.iso_micro(metrics.timestamp)} for row in rows]}

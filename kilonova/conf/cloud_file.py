@@ -357,9 +357,9 @@ def _find_mistakes(cloud: Declarations) -> Mistakes:
 
 def _find_duplicates(cloud: Declarations) -> Mistakes:
     yield from _find_repeated("host", ((name, host) for host in cloud.hosts for name in host.list_names()))
-    named = {"flavor": cloud.flavors, "project": cloud.projects, "volume type": cloud.volume_types}
+    named: dict[str, Any] = {"flavor": cloud.flavors, "project": cloud.projects, "volume type": cloud.volume_types}
     for kind, entries in (named | {"key pair": cloud.keypairs}).items():
-        yield from _find_repeated(kind, ((entry.name, entry) for entry in entries))  # type: ignore[attr-defined]
+        yield from _find_repeated(kind, ((entry.name, entry) for entry in entries))
     subnets = [subnet for network in cloud.networks for subnet in network.subnets]
     with_ids: dict[str, Any] = {"flavor": cloud.flavors, "image": cloud.images, "network": cloud.networks}
     owned: dict[str, Any] = {"router": cloud.routers, "security group": cloud.security_groups}

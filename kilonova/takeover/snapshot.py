@@ -34,7 +34,7 @@ class Snapshot:
         """The URL without its password."""
         return mask_password(self.connection.engine.url)
 
-    def query(self, statement: sa.Select[Any]) -> list[Row]:
+    def query(self, statement: sa.Select[*tuple[Any, ...]]) -> list[Row]:
         """Return the rows of a statement. Raises TakeoverRefused if a value cannot be read."""
         with external_database.translate_errors(self.connection.engine.url):
             result = self.connection.execute(statement)

@@ -63,7 +63,7 @@ def released_host(pair, name, rootless, environment, disk):
     with subprocess.Popen([sys.executable, __file__], env=os.environ | environment, **pipes) as process:
         fields = {field: getattr(host, field) for field in _FIELDS}
         _send(process.stdin, (fields, host.connection.uri, rootless.directory, disk))
-        assert pickle.load(process.stdout).startswith(environment["PYTHONPATH"])
+        assert pickle.load(process.stdout).startswith(environment["PYTHONPATH"].split(":")[0])
         pair.driver = MixedDriver(driver, name, process)
         try:
             yield

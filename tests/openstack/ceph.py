@@ -1,11 +1,10 @@
 """Hosts whose local disks are in Ceph, and images in Glance's store there. The cloud needs the optional service rbd."""
 
 import json
-import struct
 from contextlib import contextmanager
+from pathlib import Path
 
 from kilonova.tiny_image.build import PROPERTIES
-from kilonova.virt.libvirt.host.python_binding import rados, rbd
 from tests.openstack.access import ETC, control, output, wait_long
 
 OPTIONS = """[libvirt]
@@ -80,15 +79,7 @@ def failing_flatten():
 
 def remove_from_parents_children(image):
     """Remove an image from its parent's children, as a flatten does before it removes the parent from the image."""
-    with rados.Rados(conffile="") as client, client.open_ioctx("vms") as vms, client.open_ioctx("images") as images:
-        with rbd.Image(images, image, read_only=True) as clone:
-            (_, disk, snapshot), clone_id = clone.parent_info(), clone.id().encode()
-        with rbd.Image(vms, disk, snapshot, read_only=True) as parent:
-            # The snapshot's id, then a ChildImageSpec in encoding 2 (compatible with 1): pool, image, empty namespace
-            child = struct.pack("<qI", images.get_pool_id(), len(clone_id)) + clone_id + bytes(4)
-            request = struct.pack("<QBBI", parent.snap_get_id(snapshot), 2, 1, len(child)) + child
-            vms.execute(f"rbd_header.{parent.id()}", "rbd", "child_detach", request)
-            assert parent.list_children() == []
+    output("/usr/bin/python3", Path(__file__).with_name("detach_rbd_child.py"), image)
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from tests.openstack.access import ETC, control
 
 ROOT = Path(__file__).parents[2]
 KILONOVA = ("env", f"PYTHONPATH={ROOT}", str(Path(sys.executable).with_name("kilonova")))
+ON_HOSTS = (*KILONOVA[:-1], str(ROOT / ".venv-system/bin/kilonova"))
 CONTROLLER = "198.51.100.10"
 NOVA_PORTS, SPARE_PORTS = (8774, 8775), (18774, 18775)
 
@@ -28,7 +29,7 @@ def sql(statement):
 
 def run(*words, host=None, code=0):
     """Run a command of Kilonova, and return what it prints: standard output, and after a failure also the errors."""
-    command = [*([ROOT / "tests/openstack/cloud", "on", host] if host else []), *KILONOVA, *map(str, words)]
+    command = [*([ROOT / "tests/openstack/cloud", "on", host, *ON_HOSTS] if host else KILONOVA), *map(str, words)]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=1800)
     assert done.returncode == code, f"{words} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout if done.stdout or not code else done.stderr
@@ -92,7 +93,8 @@ class Kilonova:
     def start(self, **processes):
         """Start processes, each given by a machine and its words, and wait until they are ready."""
         for name, (machine, *words) in processes.items():
-            control("call", "start", f"kn-{name}", machine, *KILONOVA, *map(str, words))
+            program = KILONOVA if machine == "controller" else ON_HOSTS
+            control("call", "start", f"kn-{name}", machine, *program, *map(str, words))
             self._running.add(name)
         for name in processes:
             control("call", "await_ready", f"kn-{name}")

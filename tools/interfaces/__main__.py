@@ -42,7 +42,7 @@ def describe_tree(tree: Path) -> str:
     """
     command = [sys.executable, str(Path(__file__).with_name("describe.py"))]
     areas = json.dumps([area._replace(modules=_add_former_names(area.modules)) for area in AREAS])
-    environment = os.environ | environment_of(tree)
+    environment = os.environ | environment_of(tree, system_python=tree != ROOT)
     done = subprocess.run(command, input=areas, cwd=tree, env=environment, capture_output=True, text=True)
     if done.returncode:
         raise Failure(f"The interfaces cannot be read:\n{done.stderr}")

@@ -113,7 +113,8 @@ _decode = msgspec.json.Decoder(tuple[Event, ...]).decode
 
 
 def _from_row(row: Any) -> Recovery:
-    return Recovery(**dict(row._mapping) | {"events": _decode(row.events)})
+    fields: dict[str, Any] = {**row._mapping, "events": _decode(row.events)}
+    return Recovery(**fields)
 
 
 def _encode(values: dict[str, Any]) -> dict[str, Any]:

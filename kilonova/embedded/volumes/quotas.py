@@ -34,7 +34,7 @@ LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE, quota_classes)
 _PER_TYPE = ("volumes", "snapshots", "gigabytes")
 
 
-def _select_usage(table: sa.Table) -> sa.Select[Any]:
+def _select_usage(table: sa.Table) -> sa.Select[Any, int, Any]:
     """Build the query for the number and size of a project's volumes or snapshots, by volume type."""
     return (
         sa.select(VOLUMES.c.type_id, sa.func.count(), sa.func.sum(table.c.size))

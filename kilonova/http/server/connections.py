@@ -166,7 +166,7 @@ class Connection(HttpToolsProtocol):
         if self._early:
             self.data_received(self._early)
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Pass received bytes to the parser, and reject the request if its headers are too long."""
         if not self._ready:  # the first request may come together with the end of the TLS handshake
             self._early += data

@@ -64,7 +64,7 @@ def _build_sums_query() -> sa.Select[Any]:
     joined = consumers.join(allocations, allocations.c.consumer_id == consumers.c.id)
     amounts = sa.select(*owner, allocations.c.class_id, sa.func.sum(allocations.c.used)).select_from(joined)
     number = sa.func.count(consumers.c.id.distinct())
-    numbers = sa.select(*owner, sa.literal_column(str(CONSUMERS)), number).select_from(joined)
+    numbers = sa.select(*owner, sa.literal_column(str(CONSUMERS), sa.Integer), number).select_from(joined)
     both = sa.union_all(amounts.group_by(*owner, allocations.c.class_id), numbers.group_by(*owner)).subquery()
     return sa.select(*(column.label(name) for column, name in zip(both.c, (*_KEY, "used"), strict=True)))
 

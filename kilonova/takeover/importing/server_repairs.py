@@ -37,7 +37,7 @@ class Settings:
         specs: dict[int, dict[str, str]] = {}
         for row in tables["flavor_extra_specs"]:
             specs.setdefault(row["flavor_id"], {})[row["key"]] = row["value"]
-        flavors = (row | {"extra_specs": specs.get(row["id"])} for row in tables["flavors"])
+        flavors: list[Row] = [row | {"extra_specs": specs.get(row["id"])} for row in tables["flavors"]]
         uuids = {row["id"]: row["uuid"] for row in tables["instance_groups"]}
         return cls(
             {row["id"]: request_specs.flavor_from_nova(row) for row in flavors},

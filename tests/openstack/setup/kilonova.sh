@@ -2,6 +2,7 @@
 # Kilonova as docs/deploy/distributed.md and libvirt-hosts.md set it up. It runs from the checkout that $STATE/checkout links to.
 
 KILONOVA=(env "PYTHONPATH=$STATE/checkout" "$ROOT/.venv/bin/kilonova")
+AGENT=(env "PYTHONPATH=$STATE/checkout" "$ROOT/.venv-system/bin/kilonova" agent)
 AS_AGENT=() # the words that start an agent as its user
 KILONOVA_PROCESSES=(kn-{placement,api,metadata,consoleproxy,conductor,scheduler,agent1,agent2})
 
@@ -31,7 +32,7 @@ up_agents() {
     for n in 1 2; do
         await test -e "$STATE/done/host$n-secret"
         prepare_agent $n
-        start kn-agent$n host$n "${AS_AGENT[@]}" "${KILONOVA[@]}" agent --config-file "$ETC/agent$n.conf"
+        start kn-agent$n host$n "${AS_AGENT[@]}" "${AGENT[@]}" --config-file "$ETC/agent$n.conf"
     done
 }
 

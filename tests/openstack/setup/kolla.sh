@@ -36,7 +36,7 @@ secure_libvirt() { # secure_libvirt HOST: TCP with SASL, and VNC with TLS
 prepare_agent() { # prepare_agent NUMBER: as docs/deploy/libvirt-hosts.md says
     on "host$1" install -d -m 0710 -o kilonova -g libvirt-qemu $AGENT_HOME
     on "host$1" install -m 0600 -o kilonova "$ETC/ssh-key" $AGENT_HOME/ssh-key
-    sed "s|/opt/kilonova|$ROOT/.venv|; s|/etc/kilonova/libvirt-agent|$ETC/agent$1|; s| /tmp/tmp| /run/tmp/tmp|" \
+    sed "s|/opt/kilonova|$ROOT/.venv-system|; s|/etc/kilonova/libvirt-agent|$ETC/agent$1|; s| /tmp/tmp| /run/tmp/tmp|" \
         "$STATE/checkout/examples/sudoers/kilonova" | on "host$1" install -m 0440 /dev/stdin /etc/sudoers.d/kilonova
 }
 

@@ -43,7 +43,7 @@ if [[ $name != controller && $(<"$state/variant") = kolla ]]; then # The agent's
     { grep -v ^kilonova: /etc/group && echo 'kilonova:*:42436:'; } >/run/group
     mkdir -m 700 /run/sudoers.d
     for file in passwd group sudoers.d; do mount -n --bind /run/$file /etc/$file; done
-    expose "$checkout" "$("$checkout/.venv/bin/python" -c 'import sys; print(sys.base_prefix)')"
+    expose "$checkout"
 fi
 
 # This machine's own interfaces, and no cgroups.

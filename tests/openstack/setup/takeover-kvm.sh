@@ -19,8 +19,8 @@ install_variant() {
 
 prepare_nova_host() { # prepare_nova_host NUMBER
     await test -e "$STATE/done/host$1-network"
-    on "host$1" install -d -m 0755 /var/lib/nova/instances "$ROOT/.venv/bin"
-    on "host$1" ln -sf /opt/kilonova/bin/kilonova "$ROOT/.venv/bin/"
+    on "host$1" install -d -m 0755 /var/lib/nova/instances "$ROOT/.venv-system/bin"
+    on "host$1" ln -sf /opt/kilonova/bin/kilonova "$ROOT/.venv-system/bin/"
     mount_shared_folders "host$1"
     [ "$1" != 1 ] || printf '%s\n' '[compute]' 'cpu_dedicated_set = 1' >>"$ETC/nova-compute1.conf"
     [ "$1" != 1 ] || step second-core on host1 sh -c 'echo 1 >/sys/devices/system/cpu/cpu1/online; systemctl restart libvirtd'

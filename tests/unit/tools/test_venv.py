@@ -34,6 +34,7 @@ class Machine:
         (root / "requirements").mkdir()
         shutil.copy(SCRIPT, root / "tools")
         shutil.copy(SCRIPT.parents[1] / "Makefile", root)
+        (root / ".python-version").write_text("3.15\n")
         for name in ("some.lock", "pyproject.toml", "requirements/runtime.lock", "requirements/test.lock"):
             (root / name).touch()
 
@@ -97,6 +98,13 @@ def test_a_python_without_venv_is_passed_over(machine: Machine) -> None:
     assert machine.made_by() == "python3.13-1"
 
 
+def test_the_projects_python_is_preferred(machine: Machine) -> None:
+    machine.add("python3")
+    machine.add("python3.15")
+    assert machine.run().returncode == 0
+    assert machine.made_by() == "python3.15-1"
+
+
 def test_no_python_at_all_is_said(machine: Machine) -> None:
     machine.add("python3", new=False)
     assert "Python 3.11 or newer is needed" in sentence(machine.run())
@@ -148,9 +156,9 @@ def test_a_named_python_that_is_unusable_is_refused_and_the_environment_is_kept(
 
 def test_make_replaces_the_environment_only_if_another_python_is_named(machine: Machine) -> None:
     machine.add("python3")
-    machine.add("python3.15")
+    machine.add("python3.14")
     locks = ["requirements/runtime.lock", "requirements/test.lock"]
     assert (machine.make("env/.test"), machine.made_by()) == (locks, "python3-0")
-    assert (machine.make("env/.test", "PYTHON=python3.15"), machine.made_by()) == (locks, "python3.15-1")
-    assert machine.make("env/.test", "PYTHON=python3.15") == []
-    assert (machine.make("env/.test"), machine.made_by()) == ([], "python3.15-1")
+    assert (machine.make("env/.test", "PYTHON=python3.14"), machine.made_by()) == (locks, "python3.14-1")
+    assert machine.make("env/.test", "PYTHON=python3.14") == []
+    assert (machine.make("env/.test"), machine.made_by()) == ([], "python3.14-1")
