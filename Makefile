@@ -191,8 +191,10 @@ $(VENV)/.bench: $(VENV)/.mysqlclient .venv-system/.done requirements/bench.lock
 	@sh tools/venv.sh $(VENV) requirements/bench.lock
 	@touch $@
 
+# OpenStack's services do not run on the newest Python.
+$(patsubst %,.venv-%/.done,bench-nova heat interop peers suites): WITH_PYTHON := PYTHON=/usr/bin/python3
 .venv-%/.done: requirements/%.lock tools/venv.sh
-	@sh tools/venv.sh $(@D) $<
+	@$(WITH_PYTHON) sh tools/venv.sh $(@D) $<
 	@touch $@
 
 # The distribution's Python runs the agents of test clouds, because only it has Ceph's bindings, and earlier releases.

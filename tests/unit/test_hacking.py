@@ -321,7 +321,7 @@ LOCKS = {
     "test": "requirements/test.lock", "heat": "requirements/heat.lock",
     "openstack": "requirements/openstack.lock", "nova": "requirements/nova.lock",
     "manila-cyborg": "requirements/manila-cyborg.lock", "mysqlclient": "requirements/mysqlclient.lock",
-    "consumers": "requirements/consumers.lock",
+    "consumers": "requirements/consumers.lock", "earlier-releases": "requirements/system.lock",
     "bench": "requirements/bench.lock", "bench-nova": "requirements/bench-nova.lock",
 }  # fmt: skip
 LOCK_FILES = sorted({*LOCKS.values(), "requirements/dev.lock"})
