@@ -8,6 +8,8 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Locator, Page, expect
 
 _RULES = {"light": ["color-contrast"], "dark": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"]}
+_TOO_WIDE = """'wider than a phone: ' + [...document.querySelectorAll('body *')]
+    .filter((one) => one.getBoundingClientRect().right > 320).map((one) => one.outerHTML.slice(0, 100)).join('\\n')"""
 
 
 def follow(page: Page, link: str) -> None:
@@ -53,9 +55,13 @@ def assert_accessible(page: Page) -> None:
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
         found = Axe().run(page, options={"runOnly": _RULES[scheme], "resultTypes": ["violations"], "iframes": False})
         assert not found.violations_count, found.generate_report()
+    assert_fits_a_phone(page)
+    page.emulate_media(reduced_motion="no-preference")
+
+
+def assert_fits_a_phone(page: Page) -> None:
     size = page.viewport_size
     assert size is not None
     page.set_viewport_size({"width": 320, "height": 640})
-    assert page.evaluate("document.documentElement.scrollWidth") <= 320, "the page is wider than a phone"
+    assert page.evaluate("document.documentElement.scrollWidth") <= 320, page.evaluate(_TOO_WIDE)
     page.set_viewport_size(size)
-    page.emulate_media(reduced_motion="no-preference")

@@ -9,16 +9,15 @@ from playwright.sync_api import Page, expect
 
 from tests.browser import busy_cloud
 from tests.browser.cloud import Cloud, running
-from tests.browser.controls import assert_accessible
+from tests.browser.controls import assert_accessible, assert_fits_a_phone
 
 Screenshot = Callable[[Page, str], None]
 
 TRANSFERRED = """performance.getEntries()
     .filter((entry) => entry.encodedBodySize && entry.initiatorType !== "fetch")
     .reduce((sum, entry) => sum + entry.encodedBodySize, 0)"""
-COUNT_FLIGHTS = """window.flights = 0;
-    new MutationObserver(() => (flights += document.querySelectorAll(".flying").length))
-        .observe(document.body, {childList: true})"""
+PAUSE_FLIGHTS = """new MutationObserver(() => document.querySelector(".flying")?.getAnimations()[0].pause())
+    .observe(document.body, {childList: true})"""
 
 
 @pytest.fixture(scope="module")
@@ -112,9 +111,14 @@ def test_a_square_blinks_while_it_builds_and_flies_when_it_migrates(page: Page, 
     cloud.call("DELETE", f"lab/faults/{fault['id']}")
     expect(square).to_have_attribute("title", "try-m1.small: ACTIVE")
     server = str(square.get_attribute("id")).removeprefix("server-")
-    page.evaluate(COUNT_FLIGHTS)
+    page.evaluate(PAUSE_FLIGHTS)
     moved = busy_cloud.act(cloud, server, {"os-migrateLive": {"host": None, "block_migration": "auto"}})
     expect(page.locator(f"#host-{moved['OS-EXT-SRV-ATTR:host']} #server-{server}")).to_be_visible()
-    assert page.evaluate("flights") == 1
+    flying = page.locator(".flying")
+    expect(flying).to_be_visible()
+    flying.evaluate("(square) => (square.style.left = '600px')")  # wherever the two hosts are
+    assert_fits_a_phone(page)
+    flying.evaluate("(square) => square.getAnimations()[0].finish()")
+    expect(flying).to_have_count(0)
     cloud.call("DELETE", f"compute/v2.1/servers/{server}")
     expect(square).to_have_count(0)

@@ -56,8 +56,10 @@ function fly(square, source) {
     return `${x + scrollX}px ${y + scrollY}px`;
   };
   const copy = Object.assign(document.createElement("i"), { className: "square accent flying" });
-  document.body.append(copy);
+  const layer = Object.assign(document.createElement("div"), { className: "flight" });
+  layer.append(copy);
+  document.body.append(layer);
   square.animate({ opacity: [0, 0] }, FLIGHT);
   const flight = copy.animate({ translate: [place(source), place(square)], scale: [1, 2, 1] }, FLIGHT);
-  flight.onfinish = () => copy.remove();
+  flight.onfinish = () => layer.remove();
 }
