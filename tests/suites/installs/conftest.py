@@ -11,6 +11,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from packaging.utils import canonicalize_name
 
+from tests.suites.installs import unlocked
 from tools.distribution import ROOT, build
 from tools.programs import run
 
@@ -25,10 +26,11 @@ def index(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The URL of the index. Listings of a folder for each project are all that PEP 503 asks for."""
     folder = tmp_path_factory.mktemp("index")
     for wanted in (f"--requirement={ROOT}/requirements/runtime.lock", "pip"):  # pipx installs a pip of its own
-        run(folder, sys.executable, "-m", "pip", "download", "--no-deps", wanted)
+        for python in (sys.executable, unlocked.find_python(unlocked.OLDEST)):  # the container has the oldest
+            run(folder, sys.executable, "-m", "pip", "--python", python, "download", "--no-deps", wanted)
     for file in list(folder.iterdir()):
         project = folder / canonicalize_name(file.name.partition("-")[0])
-        project.mkdir()
+        project.mkdir(exist_ok=True)
         file.rename(project / file.name)
     build(ROOT, folder / "kilonova")
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(_Files, directory=str(folder))) as server:

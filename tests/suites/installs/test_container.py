@@ -44,7 +44,8 @@ def podman(index: str) -> Iterator[Podman]:
     with tempfile.TemporaryDirectory() as folder:  # the paths of pytest are too long for --runroot
         shell = Shell(Path(folder), without())
         storage = (f"--root={folder}/storage", f"--runroot={folder}/run")
-        command = partial(shell, program("podman"), "--runtime", program("runc"), *storage)
+        no_mount = "--storage-opt=overlay.skip_mount_home=true"  # it would stay after a failed build
+        command = partial(shell, program("podman"), "--runtime", program("runc"), *storage, no_mount)
         slim = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "info", "locale", "man")]
         shell(program("mmdebstrap"), "--variant=minbase", *slim, "bookworm", "base.tar")
         command("import", "base.tar", "localhost/base")
