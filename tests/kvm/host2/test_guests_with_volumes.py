@@ -114,6 +114,7 @@ def test_a_hung_nfs_server_holds_up_only_the_guest_that_uses_it(guests, host):
     disk = stuck.disk_of(stuck.typed["nfs"])
     with hung_nfs_server():
         stuck.run(f"(echo written | dd of={disk} seek=1 conv=sync,fsync) >/dev/null 2>&1 &")
+        wait_long(lambda: stuck.run(f"cat /sys/block/{disk.removeprefix('/dev/')}/inflight").split() != ["0", "0"])
         stuck.project.member.compute.post(f"{stuck.path}/action", {"pause": None})  # QEMU first waits for the write
         with ThreadPoolExecutor() as pool:
             watching = pool.submit(assert_stays_up, host)
