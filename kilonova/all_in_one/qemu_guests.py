@@ -101,6 +101,7 @@ class QemuHosts:
             socket_dir=daemon.socket_dir,
             log_path=home / "cache/libvirt/qemu/log",
             tpm_path=home / "libvirt/qemu/swtpm",
+            save_path=home / "libvirt/qemu/save",
             peer_uri=daemon.uri,
             address=libvirtd.MIGRATION_ADDRESS,
             run=self._run,

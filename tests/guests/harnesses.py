@@ -111,6 +111,7 @@ class Hosts:
             instances_path=home / "instances",
             socket_dir=daemon.socket_dir,
             tpm_path=home / "libvirt/qemu/swtpm",
+            save_path=home / "libvirt/qemu/save",
             peer_uri=daemon.uri,
             run=self.rootless.run,
             tap_prefix=f"t{number:03}",

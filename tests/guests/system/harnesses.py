@@ -38,6 +38,7 @@ class SystemHosts(Hosts):
             sources=self.images,
             instances_path=storage / "instances",
             tpm_path=machine.root / "var/lib/libvirt/swtpm",
+            save_path=machine.root / "var/lib/libvirt/qemu/save",
             peer_uri=f"qemu+tcp://{machine.address}/system",
             address=machine.address,
             run=machine.run,

@@ -11,7 +11,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.virt.libvirt.domain_xml.elements import to_text
-from kilonova.virt.libvirt.guest import domains, passthrough
+from kilonova.virt.libvirt.guest import domains, passthrough, save_images
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.network import sr_iov
@@ -51,7 +51,7 @@ def update_definitions(host: Hypervisor, domain: Domain, update: Callable[[ET.El
     if domain.hasManagedSaveImage():
         saved = _change(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE), update)
         if saved is not None:
-            domain.managedSaveDefineXML(saved)
+            save_images.set_xml(host, domain, saved)
 
 
 def refresh_volume(host: Hypervisor, domain: Domain, disk: Disk) -> None:

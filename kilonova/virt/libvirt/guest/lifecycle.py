@@ -26,7 +26,7 @@ from kilonova.virt.driver import GuestFailed, GuestState, GuestUnharmed, Keep
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt import errors, support_matrix
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
-from kilonova.virt.libvirt.guest import consoles, device_paths, domains, nova_definitions, tpm_encryption
+from kilonova.virt.libvirt.guest import consoles, device_paths, domains, nova_definitions, save_images, tpm_encryption
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import mediated_devices, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -205,6 +205,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
             consoles.create_log(host, spec.uuid)
             with tpm_encryption.unlocked(host, spec):
                 domains.for_long_call(host, domain).createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
+            save_images.sync(host, domain)  # this start, or the last stop, may have deleted an image
             ownership.record_clients(host, host.get_directory(spec.uuid), running=True)
             bandwidth.apply(host, spec, spec.vifs)
     return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)

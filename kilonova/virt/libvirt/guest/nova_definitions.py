@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.virt.libvirt.domain_xml.elements import put, to_text
 from kilonova.virt.libvirt.domain_xml.interface import set_tap
-from kilonova.virt.libvirt.guest import domain_metadata, domains
+from kilonova.virt.libvirt.guest import domain_metadata, domains, save_images
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.network import bindings
@@ -36,29 +36,29 @@ def convert(host: Hypervisor, domain: Domain, *, for_nova: bool = False) -> None
     changed = _set_taps(xml, bridges)
     if domain.hasManagedSaveImage():
         if changed or host.adopted:
-            _convert_saved(domain, xml, bridges)
+            _convert_saved(host, domain, xml, bridges)
     elif not for_nova:
         changed |= _move_variables(host, xml)
     if changed:
         host.connection.get().defineXML(to_text(xml))
 
 
-def _convert_saved(domain: Domain, definition: ET.Element, bridges: Mapping[str, str | None]) -> None:
+def _convert_saved(host: Hypervisor, domain: Domain, definition: ET.Element, bridges: Mapping[str, str | None]) -> None:
     """Convert the XML with which a suspended domain resumes. It lacks Kilonova's record if Nova has saved it."""
     saved = ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE))
     lacks_record = saved.find(_RECORD) is None
     if lacks_record:
         next(saved.iterfind("metadata")).extend(definition.findall(_RECORD))
     if _set_taps(saved, bridges) or lacks_record:
-        domain.managedSaveDefineXML(to_text(saved))
+        save_images.set_xml(host, domain, to_text(saved))
 
 
-def delete_saved_record(domain: Domain) -> None:
+def delete_saved_record(host: Hypervisor, domain: Domain) -> None:
     """Remove Kilonova's record from the XML with which a suspended domain resumes."""
     saved = ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_XML_SECURE))
     if (record := saved.find(_RECORD)) is not None:
         next(saved.iterfind("metadata")).remove(record)
-        domain.managedSaveDefineXML(to_text(saved))
+        save_images.set_xml(host, domain, to_text(saved))
 
 
 def _set_taps(xml: ET.Element, bridges: Mapping[str, str | None]) -> bool:

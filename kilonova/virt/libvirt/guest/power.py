@@ -11,7 +11,7 @@ from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotRunning, GuestState, GuestUnharmed, PowerTarget
 from kilonova.virt.guest_specs import get_shutdown_timeout
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle, passthrough
+from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle, passthrough, save_images
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage.ceph import ownership
@@ -82,7 +82,7 @@ def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
         domains.stop(domain)
     has_waited = domains.get_power_state(domain) in (states.POWER_PAUSED, states.POWER_SUSPENDED)
     if not domain.isActive():
-        lifecycle.launch(host, domain)
+        lifecycle.launch(host, domain, paused=has_waited)  # it must not write while its old image could come back
     now, _reason = domain.state()
     if now == libvirt.VIR_DOMAIN_PAUSED:
         domain.resume()
@@ -104,11 +104,14 @@ def _suspend(host: Hypervisor, domain: Domain, _timeout: int) -> int:
     if domain.isActive():
         try:
             passthrough.detach_all(domain)
-            with errors.translate(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
-                domains.for_long_call(host, domain).managedSave()
+            with errors.translate(domain.UUIDString(), GuestUnharmed):
+                save_images.create(host, domain)
         except GuestUnharmed:
             passthrough.restore(host, domain)
             raise
+    else:  # the command was interrupted
+        domain.managedSaveGetXMLDesc()  # fails if the image is incomplete
+        save_images.sync(host, domain)
     return states.POWER_SUSPENDED
 
 

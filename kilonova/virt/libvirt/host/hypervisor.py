@@ -15,6 +15,7 @@ from kilonova.disk_images import direct_io
 from kilonova.virt.driver import Sources
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.network.settings import OsVifSettings
+from kilonova.virt.libvirt.privileged.operations import SAVE_PATH
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 if TYPE_CHECKING:
@@ -54,6 +55,8 @@ class Hypervisor:
     """Where libvirt keeps the logs of domains, if they are to be deleted with their guests. None: logrotate does it."""
     tpm_path: Path = Path("/var/lib/libvirt/swtpm")
     """Where this libvirt keeps the state of emulated TPMs."""
+    save_path: Path = SAVE_PATH
+    """Where this libvirt keeps the memory of suspended guests."""
     peer_uri: str = ""
     """The URI by which the libvirt of another host reaches this one."""
     address: str = "127.0.0.1"

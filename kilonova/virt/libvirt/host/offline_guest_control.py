@@ -12,7 +12,7 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.errors import translate
-from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle
+from kilonova.virt.libvirt.guest import domains, guest_agent, lifecycle, save_images
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
@@ -67,7 +67,7 @@ def save(host: Hypervisor, note: Path) -> None:
     note.write_text("\n".join(domain.UUIDString() for domain in active))
     for domain in active:
         with translate(domain.UUIDString()):
-            domain.managedSave()
+            save_images.create(host, domain)
 
 
 def resume(host: Hypervisor, note: Path) -> None:

@@ -144,7 +144,7 @@ def forget_guest(host: Hypervisor, domain: Domain) -> None:
     if directory.owner == host.name:
         ownership.forget(host, directory)
     if domain.hasManagedSaveImage():
-        nova_definitions.delete_saved_record(domain)
+        nova_definitions.delete_saved_record(host, domain)
     if domains.find(host, directory.server) is not None:
         domains.set_record(domain, None)
     if directory.owner == host.name:

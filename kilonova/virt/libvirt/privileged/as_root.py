@@ -102,6 +102,14 @@ def delete_tpm(path: Path) -> None:
         guest_files.delete(path)
 
 
+def sync_save_image(directory: Path, domain: str) -> None:
+    """Flush a domain's managed save image, or its deletion, to disk."""
+    if _enabled.is_set():
+        _call("sync_save_image", domain)
+    else:
+        operations.sync_save_image(directory, domain)
+
+
 def _call(function: str, *arguments: Any) -> Any:
     from kilonova.virt.libvirt.privileged import entrypoints
 

@@ -49,6 +49,11 @@ def move_nvram(name: str, server: str) -> None:
     operations.move_nvram(_read_scope(), name, server)
 
 
+@_entrypoint
+def sync_save_image(domain: str) -> None:
+    operations.sync_save_image(operations.SAVE_PATH, domain)
+
+
 @cache
 def _read_scope() -> operations.Scope:
     """Read the directories from the files that the helper's command line names, which sudo has checked."""

@@ -16,6 +16,8 @@ from typing import Final
 from kilonova.core import ids
 from kilonova.core.data_classes import dataclass
 
+SAVE_PATH: Final = Path("/var/lib/libvirt/qemu/save")
+
 _COMMAND_SECONDS: Final = 120
 _LINK_COMMANDS: Final = re.compile(
     r"""tuntap\0add\0tap[-\w]{1,11}\0mode\0tap(\0multi_queue)?
@@ -107,6 +109,16 @@ def move_nvram(scope: Scope, name: str, server: str) -> None:
         os.rename("nvram.fd.part", "nvram.fd", src_dir_fd=folder, dst_dir_fd=folder)
         os.fsync(folder)
     source.unlink()
+
+
+def sync_save_image(directory: Path, domain: str) -> None:
+    """Flush a domain's managed save image to disk, if it exists, and libvirt's directory of these images."""
+    if "/" in domain or "\0" in domain:
+        raise PermissionError(errno.EPERM, "the name is not that of a domain")
+    with _open(directory.resolve()) as folder:
+        with suppress(FileNotFoundError), _open(f"{domain}.save", folder) as file:
+            os.fsync(file)
+        os.fsync(folder)
 
 
 def _is_mount_point(scope: Scope, point: str) -> bool:

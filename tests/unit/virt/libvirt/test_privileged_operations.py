@@ -102,6 +102,15 @@ def test_only_the_tpm_directory_of_a_server_is_created_and_deleted(scope):
     assert list(scope.tpm.iterdir()) == []
 
 
+def test_only_a_file_in_the_directory_of_save_images_is_synced(tmp_path):
+    (images := tmp_path / "save").mkdir()
+    (tmp_path / "other.save").touch()
+    (images / "link.save").symlink_to(tmp_path / "other.save")
+    for name in ("../other", "link", "a\0b"):
+        with pytest.raises(OSError, match=r"is not|symbolic links"):
+            operations.sync_save_image(images, name)
+
+
 def test_the_sudoers_rule_names_the_context_of_the_helper():
     rule = (ROOT / "examples/sudoers/kilonova").read_text().replace("\\.", ".")
     ((module, name),) = re.findall(r"(kilonova\.virt[\w.]+)\.(\w+)", rule)
