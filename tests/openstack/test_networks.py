@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.openstack.access import User, control, other_host, output, wait_long
+from tests.openstack.access import HOSTS, User, control, other_host, output, wait_long
 from tests.openstack.leftovers import assert_no_leftovers, differences
 from tests.openstack.project import MIGRATE
 
@@ -95,6 +95,16 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
     assert control("on", other_host(source), "cat", f"/sys/class/net/tap{port['id'][:11]}/mtu") == "1300"
     assert server.run("cat /sys/class/net/eth0/mtu") == "1300"
     wait_long(lambda: port_of(project, port["id"])["status"] == "ACTIVE")
+
+
+def test_guests_are_reached_and_created_after_open_vswitch_has_crashed(project):
+    earlier = project.boot()
+    assert earlier.run("echo reached") == "reached"
+    for host in HOSTS:
+        control("on", host, "kill", "-ABRT", control("on", host, "cat", "/run/openvswitch/ovs-vswitchd.pid"))
+    later = project.boot()
+    later.act("os-migrateLive", MIGRATE, user=project.admin)
+    assert [server.run("echo reached") for server in (earlier, later)] == ["reached"] * 2
 
 
 @pytest.fixture

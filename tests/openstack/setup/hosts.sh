@@ -40,7 +40,8 @@ up_switch() { # up_switch NUMBER: Open vSwitch with the userspace datapath, whic
     start "$host-ovsdb" "$host" ovsdb-server /var/lib/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock \
         --remote=ptcp:6640:127.0.0.1
     await_process "$host-ovsdb" on "$host" ovs-vsctl --no-wait init
-    start "$host-vswitchd" "$host" ovs-vswitchd --pidfile
+    # The userspace connection tracker of 3.1.0 sometimes aborts it, in conn_update_state. The monitor restarts it.
+    start "$host-vswitchd" "$host" ovs-vswitchd --pidfile --monitor
     for network in fabric public; do
         on "$host" ovs-vsctl --may-exist add-br br-$network -- set Bridge br-$network datapath_type=netdev \
             -- --may-exist add-port br-$network $network
