@@ -37,6 +37,7 @@ class Result:
 
     compared: the number of subjects by kind.
     explained: the number of differences by (field, reason).
+    unexplained: the other differences, sorted by subject.
     unused: the acceptances that have covered no difference.
     """
 
@@ -110,7 +111,7 @@ class Comparison:
             )
             if differing - subjects.keys():
                 found += [row for row in self._compare_collections(first=False) if row.subject in differing]
-        self._result.unexplained = found
+        self._result.unexplained = sorted(found, key=lambda row: row.subject)
         with api.write() as connection:
             summary = {"unexplained": len(found), "nova_urls": [nova.compute.url("/"), nova.metadata_url]}
             records.write_fact(connection, records.COMPARISON, summary | {"placement_url": placement_url})

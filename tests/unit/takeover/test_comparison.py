@@ -1,6 +1,7 @@
 """Which differences `kilonova import compare` explains and accepts, and how it prints the others."""
 
 import json
+import threading
 from contextlib import nullcontext
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -91,6 +92,27 @@ def test_a_repair_explains_only_its_own_fields_of_its_own_server(run_compare):
     result = json.loads(run_compare(3, "-f", "json", code=1))
     assert [row["subject"] for row in result["unexplained"]] == ["server s1", "server s2"]
     assert "Repaired: The keys differ." in [row["reason"] for row in result["explained"]]
+
+
+@pytest.mark.integration
+def test_differences_are_listed_by_subject_whichever_is_read_first(monkeypatch):
+    nova, copy = (Reader(is_copy, {"s0": is_copy, "s1": is_copy}) for is_copy in (False, True))
+    others_are_compared = threading.Event()
+
+    def read_server(reader, server):
+        assert server != "s0" or others_are_compared.wait(60)
+        return Reader.read_server(reader, server)
+
+    def progress(_step, done, total):
+        if done == total - 1:
+            others_are_compared.set()
+        else:
+            others_are_compared.clear()
+
+    monkeypatch.setattr(ApiReader, "read_server", read_server)
+    monkeypatch.setattr(records, "write_fact", mock.MagicMock())
+    result = Comparison(nova, copy, [], 4, progress).run(mock.MagicMock(), Report, "")
+    assert [row.subject for row in result.unexplained] == ["server s0", "server s1"]
 
 
 @pytest.mark.integration
