@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from kilonova.bus import libraries
 from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
@@ -151,7 +152,8 @@ def from_conf(conf: Any) -> Notifications:
     """
     if not is_enabled(conf):
         return Notifications(None)
-    from kilonova.bus import oslo_notifier
+    with libraries.needed_for("[oslo_messaging_notifications] driver"):
+        from kilonova.bus import oslo_notifier
 
     options = oslo_notifier.build_notifier_options(conf)
     topics = tuple(conf.notifications.versioned_notifications_topics)

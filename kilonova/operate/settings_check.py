@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from ssl import SSLContext
@@ -142,16 +143,18 @@ def _check_proxy_tls(conf: Any) -> SSLContext | None:
 
 def _check_transport(conf: Any) -> None:
     if conf.transport_url:
-        from kilonova.bus import amqp, queue_manager
+        with suppress(ModuleNotFoundError):  # the services may have the extra rabbitmq, although it is not here
+            from kilonova.bus import amqp, queue_manager
 
-        queue_manager.check_lock_path(amqp.build_messaging_options(conf), conf.state_path)
+            queue_manager.check_lock_path(amqp.build_messaging_options(conf), conf.state_path)
 
 
 def _check_notifications(conf: Any) -> None:
     if notifications.is_enabled(conf):
-        from kilonova.bus import oslo_notifier
+        with suppress(ModuleNotFoundError):  # as for the transport
+            from kilonova.bus import oslo_notifier
 
-        oslo_notifier.build_notifier_options(conf)
+            oslo_notifier.build_notifier_options(conf)
 
 
 def _check_database(conf: Any, group: str) -> None:

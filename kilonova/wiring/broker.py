@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from kilonova.bus import libraries
 from kilonova.bus.interface import BrokerUnavailable
 from kilonova.core.errors import Invalid
 from kilonova.core.readiness import OK, UNREACHABLE, Check
@@ -23,12 +24,13 @@ def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) ->
     """Open the message bus at a transport URL, by default the configured one.
 
     for_clients: fail calls after about two seconds without a broker, because API clients are waiting. Raises
-    RequiredOptionMissing if there is no URL.
+    RequiredOptionMissing if there is no URL, and ConfigError.
     """
     address = url or conf.transport_url
     if not address:
         raise RequiredOptionMissing(group="DEFAULT", name="transport_url")
-    from kilonova.bus.amqp import AmqpBus
+    with libraries.needed_for("[DEFAULT] transport_url"):
+        from kilonova.bus.amqp import AmqpBus
 
     return AmqpBus(conf, address, for_clients=for_clients)
 

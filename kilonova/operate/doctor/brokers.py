@@ -51,8 +51,6 @@ def _connect(closing: ExitStack, conf: Any, url: str, opened: list[Bus]) -> str:
         bus = open_bus(conf, url, for_clients=True)
         closing.callback(bus.close)
         bus.connect()
-    except ModuleNotFoundError as error:
-        raise CheckFailed(f"{error}.", "Install Kilonova with the extra `rabbitmq`") from error
     except ConfigError as error:
         group = "[oslo_messaging_rabbit]"
         raise CheckFailed(str(error), group if group in str(error) else None) from error
