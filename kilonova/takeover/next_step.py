@@ -9,7 +9,7 @@ from typing import Any, Final
 from kilonova.cells.cell_databases import Cells
 from kilonova.db.queries import takeover, way_back
 from kilonova.sql.engine import Database
-from kilonova.takeover import records
+from kilonova.takeover import obstacle_kinds, records
 from kilonova.takeover.importing import last_pass
 from kilonova.takeover.problems import Report
 
@@ -19,6 +19,10 @@ _NOVA_URLS: Final = ("--nova", "http://CONTROLLER:8774/v2.1", "http://CONTROLLER
 _SWITCH: Final = (
     "Check the hosts again. Replace Nova's API and metadata services with Kilonova's, stop Nova's other services on all"
     " machines, and make the last pass. To switch one host at a time, use `kilonova handover start` in its place:"
+)
+_SHARE: Final = (
+    "To switch one host at a time, go on with `kilonova import compare` and `kilonova handover start`. For all hosts"
+    " at once: "
 )
 _START: Final = "Start the API, the metadata service, the conductors, schedulers and console proxies unless they run."
 _AGENT: Final = "Its file is that of nova-compute with Kilonova's transport_url, and its log explains a refusal."
@@ -38,6 +42,7 @@ def record(api: Database, report: Report, set_aside: Collection[str], **words: S
     summary = {
         "obstacles": sum(not row.dispensable for row in report.obstacles),
         "leftovers": sum(row.dispensable for row in report.obstacles),
+        "can_share": not any(row.kind in obstacle_kinds.OF_WHOLE_CLOUD for row in report.obstacles),
         "unchecked": report.unchecked_hosts,
         "set_aside": sorted(set_aside),
     }
@@ -82,10 +87,11 @@ def _before_switch(last: dict[str, Any], comparison: dict[str, Any] | None, file
     copy = shlex.join(("kilonova", "import", "nova", *files, *last.get("choices", ())))
     if not last:
         return f"Run `{_CHECK_HOST}` on each compute host, and then copy Nova's databases:", copy
+    share = _SHARE if last.get("can_share") else ""
     if last["obstacles"]:
-        return f"Follow the remedies of the latest pass's obstacles ({last['obstacles']}), and repeat it:", copy
+        return f"{share}Follow the remedies of the latest pass's obstacles ({last['obstacles']}), and repeat it:", copy
     if last["unchecked"]:
-        return f"Run `{_CHECK_HOST}` on {list_names(last['unchecked'])}, and repeat the pass:", copy
+        return f"{share}Run `{_CHECK_HOST}` on {list_names(last['unchecked'])}, and repeat the pass:", copy
     if comparison is None or comparison["unexplained"]:
         text = (
             "Remove the differences or add --accept, and compare again:"

@@ -61,3 +61,6 @@ KINDS: Final = {
         OPTION, COMPARISON, RUNNING, HOST, CONFLICT, PLACEMENT, UNUSED, Kind(DAMAGED, REPAIR),
     )
 }  # fmt: skip
+
+OF_WHOLE_CLOUD: Final = (OPTION.name, DAMAGED)
+"""The kinds that keep a cloud from being shared with Nova. The others concern the handover of one host."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 import sqlalchemy as sa
 
@@ -21,6 +22,8 @@ from kilonova.takeover.importing.settings_import import API_TABLES
 from kilonova.takeover.problems import TakeoverRefused
 from kilonova.takeover.rows import Row
 from kilonova.takeover.source import NovaSource, get_cell_name
+
+NO_COPY: Final = "There is no copy. Run `kilonova import nova` first."
 
 
 def prepare(source: NovaSource, cells: Cells, ours: ConfiguredUrls, theirs: ConfiguredUrls) -> Target:

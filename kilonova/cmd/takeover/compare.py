@@ -62,9 +62,9 @@ def run(arguments: argparse.Namespace) -> int:
 
     accepted = [Acceptance(field, subject) for field, *subjects in arguments.accept for subject in subjects or [None]]
     nova, ours = deployments.load(arguments.config_file), deployments.load(arguments.into)
-    with deployments.open_kilonova(ours) as cells, ExitStack() as stack:
+    with deployments.open_copy(ours) as cells, ExitStack() as stack:
         if target.check_api(cells.api):
-            raise BadConfiguration("There is no copy to compare. Run `kilonova import nova` first.")
+            raise BadConfiguration(target.NO_COPY)
         if arguments.kilonova:
             copy = _create_reader(arguments.kilonova, ours, ours)
         else:
@@ -88,7 +88,8 @@ def _create_reader(urls: Sequence[str], ours: Any, conf: Any, transports: Sequen
 
     users = ServiceUsers(ours)
     to_compute, to_metadata = transports or [users.create_transport("keystone")] * 2
-    compute = RestClient(f"compute at {urls[0]}", urls[0], to_compute, users.get_tokens(), microversion="compute")
+    name = "Kilonova API" if conf is ours else "Nova API"
+    compute = RestClient(name, urls[0], to_compute, users.get_tokens(), microversion="compute")
     secret = conf.neutron.metadata_proxy_shared_secret
     return ApiReader(compute, urls[1], to_metadata, secret, conf.api.metadata_cache_expiration)
 

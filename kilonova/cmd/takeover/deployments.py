@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import logging
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -67,6 +67,16 @@ def open_kilonova(conf: Any) -> Iterator[Cells]:
         ) from error
     finally:
         api.dispose()
+
+
+def open_copy(conf: Any) -> AbstractContextManager[Cells]:
+    """Like `open_kilonova`, for a step that follows the first pass: without tables, the error names that pass."""
+    from kilonova.takeover import target
+    from kilonova.takeover.importing import cell_creation
+
+    if not cell_creation.has_tables(get_api_url(conf)):
+        raise BadConfiguration(target.NO_COPY)
+    return open_kilonova(conf)
 
 
 def connect_neutron(conf: Any) -> NeutronCache:

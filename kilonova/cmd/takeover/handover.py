@@ -102,12 +102,9 @@ def check_health(conf: Any) -> str:
 def _start(arguments: argparse.Namespace) -> int:
     from kilonova.cmd.takeover.copier import Copier
     from kilonova.takeover.gradual.handover import start
-    from kilonova.takeover.importing import cell_creation
 
     conf = deployments.load(arguments.config_file)
-    if not cell_creation.has_tables(deployments.get_api_url(conf)):
-        raise BadConfiguration(start.NO_COPY)
-    with deployments.open_kilonova(conf) as cells, open_sides(conf, cells) as sides:
+    with deployments.open_copy(conf) as cells, open_sides(conf, cells) as sides:
         files = {"config_file": list(sides.settings.nova_files), "into": arguments.config_file}
         copier = Copier(argparse.Namespace(**files, cell_database=[], use_cell_mappings=True), sides.nova_conf, conf)
         report = start.share(cells, partial(copier.copy, cells))
@@ -125,7 +122,7 @@ def _hand_over(side: str, arguments: argparse.Namespace) -> int:
     if not (arguments.hosts or arguments.aggregate or arguments.hostless):
         raise BadConfiguration("Name a host, or add --aggregate or --hostless.")
     conf = deployments.load(arguments.config_file)
-    with deployments.open_kilonova(conf) as cells, open_sides(conf, cells) as sides:
+    with deployments.open_copy(conf) as cells, open_sides(conf, cells) as sides:
         command = create_command(
             sides, timeout=arguments.timeout, dry_run=arguments.dry_run, overwrite=arguments.overwrite
         )

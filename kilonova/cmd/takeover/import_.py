@@ -93,7 +93,7 @@ def _finish(arguments: argparse.Namespace) -> int:
     from kilonova.takeover.gradual.handover import finish
     from kilonova.takeover.importing import last_pass
 
-    with deployments.open_kilonova(conf := deployments.load(arguments.config_file)) as cells:
+    with deployments.open_copy(conf := deployments.load(arguments.config_file)) as cells:
         if takeover.get_phase(cells.api) != takeover.SHARED:
             finish.complete(cells)
             last_pass.finish(cells, without_hosts=arguments.without_hosts)

@@ -153,7 +153,7 @@ class ApiReader:
         try:
             return self.transport.send("GET", self.metadata_url.rstrip("/") + path, headers, None)
         except TransportError as error:
-            raise RemoteUnavailable(service=f"metadata at {self.metadata_url}", reason=str(error)) from error
+            raise RemoteUnavailable(service="metadata", reason=f"{self.metadata_url}: {error}") from error
 
     def _get(self, path: str) -> Any:
         response = self.compute.request("GET", path, version=self.version)

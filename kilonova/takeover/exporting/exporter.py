@@ -19,6 +19,7 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import takeover, way_back
 from kilonova.sql import external_database
 from kilonova.sql.engine import Database
+from kilonova.sql.urls import mask_password
 from kilonova.takeover import obstacles, records, snapshot, target
 from kilonova.takeover.activity import ActivityWatch
 from kilonova.takeover.exporting import api_export, placement_export, server_rows
@@ -148,7 +149,7 @@ class _Export:
         connection = self._stack.enter_context(external_database.open_for_writing(url))
         if target.locate(connection.engine.url) in self._originals:
             raise TakeoverRefused(
-                reason=f"{target.locate(connection.engine.url)} is one of Nova's own databases, which are never"
+                reason=f"{mask_password(connection.engine.url)} is one of Nova's own databases, which are never"
                 " written. Create new ones."
             )
         described = snapshot.describe_nova(connection, is_api=is_api)

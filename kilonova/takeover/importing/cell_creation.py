@@ -82,8 +82,8 @@ def plan(source: NovaSource, registered: Sequence[Any], ours: ConfiguredUrls, th
             )
         )
     target.check_brokers(source, [cell.transport for cell in planned if cell.name != "cell0"], ours, theirs)
-    if used := {target.locate(cell.database) for cell in planned} & set(target.list_locations(source)):
-        name = min(used).replace(":/", "/")
+    if used := [cell.database for cell in planned if target.locate(cell.database) in target.list_locations(source)]:
+        name = urls.mask_password(urls.parse(used[0]))
         raise TakeoverRefused(reason=f"{name} is a database of Nova. Change [database] in Kilonova's file.")
     return planned
 

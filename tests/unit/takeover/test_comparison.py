@@ -57,7 +57,7 @@ def run_compare(tmp_path, monkeypatch):
 
     file = Nova(tmp_path / "a.conf", lambda name: f"sqlite:///{tmp_path}/{name}").file
     monkeypatch.setattr(ApiReader, "read_server", Reader.read_server)
-    monkeypatch.setattr(deployments, "open_kilonova", lambda _: nullcontext(mock.MagicMock()))
+    monkeypatch.setattr(deployments, "open_copy", lambda _: nullcontext(mock.MagicMock()))
     monkeypatch.setattr(target, "check_api", lambda _: False)
     for owner, name in ((copier, "Copier"), (records, "write_fact"), (records, "read_fact")):
         monkeypatch.setattr(owner, name, mock.MagicMock())

@@ -99,7 +99,7 @@ def test_an_export_writes_only_new_databases_and_nothing_while_there_are_obstacl
         return run("export", "nova", "--config-file", kilonova.file, "--into", nova.file, *nova.cell_options, code=1)
 
     kilonova.copy(busy_nova, code=1)
-    assert "one of Nova's own databases" in export(busy_nova)
+    assert f"{busy_nova.url_of('nova_api')} is one of Nova's own databases" in export(busy_nova)
     assert "It is in rescue." in export(new_nova)
     assert count_servers(new_nova) == 0
     kilonova.export(new_nova, "--force")

@@ -51,13 +51,41 @@ def test_the_printed_steps_lead_from_no_database_to_the_switch(nova, tmp_path):
     assert f"kilonova export nova --config-file {kilonova.file}" in read_step(kilonova)
 
 
+@pytest.mark.integration
+def test_obstacles_of_hosts_do_not_hide_the_switch_of_one_host_at_a_time(busy_nova, kilonova):
+    assert {row["kind"] for row in kilonova.copy(busy_nova, code=1)["obstacles"]} == {"rescue", "resize"}
+    assert "`kilonova handover start`. For all hosts at once: Follow the remedies" in read_step(kilonova)
+    with kilonova.file.open("a") as file:
+        file.write("[filter_scheduler]\nenabled_filters = OurOwnFilter\n")
+    assert "option" in {row["kind"] for row in kilonova.copy(busy_nova, code=1)["obstacles"]}
+    assert read_step(kilonova).startswith("Follow the remedies")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    "command",
+    [
+        "handover start --config-file {file}",
+        "handover to-kilonova host --config-file {file}",
+        "handover to-nova host --config-file {file}",
+        "import finish --config-file {file}",
+        "import compare --config-file {nova} --into {file} --nova http://127.0.0.1:9/v2.1 http://127.0.0.1:9",
+    ],
+)
+def test_a_later_step_names_the_first_pass_or_the_wrong_file(nova, tmp_path, command):
+    ours = Kilonova(tmp_path / "kilonova.conf", locate(tmp_path)).file
+    for file, reason in ((ours, "Run `kilonova import nova` first"), (nova.file, "where Kilonova's is expected")):
+        assert reason in run(*command.format(file=file, nova=nova.file).split(), code=1)
+
+
 @pytest.mark.slow
 def test_a_file_that_names_novas_cell_creates_nothing(nova, tmp_path):
     kilonova = Kilonova(
         tmp_path / "kilonova.conf", lambda name: nova.url_of("nova") if name == "cell1" else locate(tmp_path)(name)
     )
     for options in (["--dry-run"], []):
-        assert "is a database of Nova" in run(*kilonova.list_import_words(nova, *options), code=1)
+        refusal = run(*kilonova.list_import_words(nova, *options), code=1)
+        assert f"{nova.url_of('nova')} is a database of Nova" in refusal
     assert list(tmp_path.glob("*.db")) == []
 
 

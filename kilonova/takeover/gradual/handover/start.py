@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from kilonova.cells.cell_databases import Cells
 from kilonova.core import clock
@@ -14,21 +13,18 @@ from kilonova.takeover import obstacle_kinds, ownership, records, target, way_ba
 from kilonova.takeover.gradual import state
 from kilonova.takeover.gradual.handover import id_ranges
 from kilonova.takeover.importing import last_pass
-from kilonova.takeover.problems import DAMAGED, Report, TakeoverRefused
-
-NO_COPY: Final = "There is no copy. Run `kilonova import nova` first."
-_BLOCKING: Final = (obstacle_kinds.OPTION.name, DAMAGED)  # the others concern the handover of one host
+from kilonova.takeover.problems import Report, TakeoverRefused
 
 
 def share(cells: Cells, copy: Callable[[], Report]) -> Report:
     """Run a pass, and share the cloud unless the report has obstacles. Raises TakeoverRefused, and what `copy` does."""
     if target.check_api(cells.api):
-        raise TakeoverRefused(reason=NO_COPY)
+        raise TakeoverRefused(reason=target.NO_COPY)
     databases = [cell.database for cell in cells.list_all()]
     if any(database.url.get_backend_name() == "sqlite" for database in databases):
         raise TakeoverRefused(reason="A shared cloud needs PostgreSQL or MariaDB for Kilonova's cells.")
     started, found = clock.utcnow(), copy().without_leftovers()
-    blocking = [row for row in found.obstacles if row.kind in _BLOCKING]
+    blocking = [row for row in found.obstacles if row.kind in obstacle_kinds.OF_WHOLE_CLOUD]
     report = Report(
         found.copied, obstacles=[*blocking, *last_pass.check_comparison(cells.api)], warnings=found.warnings
     )
