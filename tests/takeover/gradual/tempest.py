@@ -24,6 +24,8 @@ _FILTERS = (
     "ServerGroupAffinityFilter,SameHostFilter,DifferentHostFilter"
 )
 _NOVA = f"[DEFAULT]\nallow_resize_to_same_host = true\n[filter_scheduler]\nenabled_filters = {_FILTERS}\n"
+_DELETIONS = "tempest.api.compute.servers.test_delete_server"
+_RACING_TEST = "test_delete_server_while_in_building_state"
 
 
 def main():
@@ -44,8 +46,19 @@ def main():
         results.write_text(results.read_text() if arguments.resume and results.exists() else "")
         with ThreadPoolExecutor(arguments.processes) as pool:
             list(pool.map(partial(run_module, FOLDER, results, arguments.tests), modules))
+        if side == "nova":
+            _repeat_after_novas_race(results)
         failures += report(read_results(results), "(?:simulated|shared)")
     return 1 if failures else 0
+
+
+def _repeat_after_novas_race(results):
+    """Repeat the test that a race in Nova can fail. docs/compatibility/tempest.md describes the race."""
+    for _ in range(2):
+        result = read_results(results).get(f"{_DELETIONS}.DeleteServersTestJSON.{_RACING_TEST}")
+        if result and "Failure prepping block device" in result.why:
+            print(f"Repeating {_RACING_TEST} after a race in Nova.")
+            run_module(FOLDER, results, _RACING_TEST, _DELETIONS)
 
 
 def _share():
