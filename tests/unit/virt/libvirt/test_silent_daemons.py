@@ -23,8 +23,8 @@ def released():
 def test_an_attempt_to_connect_to_libvirtd_that_hangs_is_replaced(released, monkeypatch):
     attempts, working = [], Mock()
 
-    def open_uri(uri):
-        attempts.append(uri)
+    def open_uri(_uri):
+        attempts.append(threading.current_thread())
         if len(attempts) == 1:
             released.wait()
         return working
@@ -37,7 +37,11 @@ def test_an_attempt_to_connect_to_libvirtd_that_hangs_is_replaced(released, monk
         link.get()
     link.patience = 60
     released.wait(0.1)
-    assert (link.get(), len(attempts)) == (working, 2)
+    try:
+        assert (link.get(), len(attempts)) == (working, 2)
+    finally:
+        released.set()
+        attempts[0].join()  # while the binding is still replaced
 
 
 def test_a_port_does_not_wait_for_ever_for_the_first_response_of_ovsdb(released, monkeypatch):
