@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kilonova.api.compute.volumes_boot import OPS
 from tests.support.compute_client import BASE, COMPUTE, ComputeClient
+from tests.support.resources import wait_for_status
 from tests.support.waiting import wait_until
 
 PATH = "/os-volumes_boot"
@@ -59,3 +60,12 @@ def test_an_image_is_created_at_the_old_address(demo: ComputeClient, server: dic
     image = f"/images/{made['image_id']}"
     wait_until(lambda: demo.get(image)["image"]["status"] == "ACTIVE")
     demo.ok("DELETE", image)
+
+
+def test_a_server_is_rebuilt_at_the_old_address(demo, server):
+    rebuild = {"rebuild": {"imageRef": server["image"]["id"], "name": "rebuilt"}}
+    answer = demo.at("2.102").ok("POST", f"{PATH}/{server['id']}/action", rebuild, status=202)
+    assert answer["server"]["id"] == server["id"]
+    assert wait_for_status(demo, server, "ACTIVE")["name"] == "rebuilt"
+    actions = demo.get(f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
+    assert [action["action"] for action in actions] == ["rebuild", "create"]
