@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-from collections.abc import Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
 
@@ -19,6 +20,8 @@ class Balancer:
         self._flows = asyncio.Event()
         self._flows.set()
         self._ends: set[asyncio.StreamWriter] = set()
+        self._drained: set[int] = set()
+        self._unanswered: dict[asyncio.StreamWriter, int] = {}  # the backend of each new connection
         self._thread = threading.Thread(target=self._loop.run_forever, name="balancer", daemon=True)
 
     def start(self, listener: socket.socket | None = None) -> None:
@@ -39,6 +42,20 @@ class Balancer:
     def mend(self, *, forget: bool) -> None:
         """Resume traffic. forget: reset the existing connections."""
         self._do(self._mend(forget))
+
+    @contextmanager
+    def draining(self, port: int) -> Iterator[None]:
+        """Send a backend no new connections during the block, which begins once it has responded on all others."""
+        self._do(self._drain(port))
+        try:
+            yield
+        finally:
+            self._drained.remove(port)
+
+    async def _drain(self, port: int) -> None:
+        self._drained.add(port)
+        while port in self._unanswered.values():
+            await asyncio.sleep(0.01)
 
     async def _mend(self, forget: bool) -> None:
         for end in list(self._ends) if forget else ():
@@ -65,19 +82,28 @@ class Balancer:
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._turn = (self._turn + 1) % len(self._backends)
         for port in (*self._backends[self._turn :], *self._backends[: self._turn]):
+            if port in self._drained:
+                continue
+            self._unanswered[writer] = port
+            answered = partial(self._unanswered.pop, writer, None)
             try:
                 there, back = await asyncio.open_connection("127.0.0.1", port)
             except OSError:
+                answered()
                 continue
             self._ends |= {back, writer}
-            await asyncio.gather(self._pour(reader, back), self._pour(there, writer))
+            await asyncio.gather(self._pour(reader, back), self._pour(there, writer, answered))
+            answered()
             self._ends -= {back, writer}
             return
         writer.close()
 
-    async def _pour(self, source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+    async def _pour(
+        self, source: asyncio.StreamReader, target: asyncio.StreamWriter, on_data: Callable[[], object] = lambda: None
+    ) -> None:
         try:
             while data := await source.read(1 << 16):
+                on_data()
                 await self._flows.wait()
                 target.write(data)
                 await target.drain()

@@ -60,6 +60,7 @@ class Deployment:
     """A deployment's processes by name (`api-1`, `agent-1` …), ports, configuration and databases.
 
     peers: the upstream services (`keystone`, `placement`) that replace Kilonova's own.
+    balancers: the load balancers by port.
     """
 
     directory: Path
@@ -69,6 +70,7 @@ class Deployment:
     databases: tuple[str, ...]
     peers: frozenset[str] = frozenset()
     processes: dict[str, Process] = field(default_factory=dict)
+    balancers: dict[int, Balancer] = field(default_factory=dict)
 
     def add(self, name: str, *words: str) -> Process:
         """A process that is not started yet. Words begin with the subcommand."""
@@ -271,7 +273,7 @@ def deployment(
         balanced = [(ports.compute, ports.apis)]
         balanced += [] if "placement" in peers else [(ports.placement, ports.placements)]
         for port, backends in balanced:
-            balancer = Balancer(port, list(backends))
+            made.balancers[port] = balancer = Balancer(port, list(backends))
             balancer.start()
             stack.callback(balancer.stop)
         for peer in _peers(made):

@@ -1,6 +1,6 @@
 """A rolling upgrade from each release with supported agents, in both orders, fails nothing and leaks nothing."""
 
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 
 import pytest
 import sqlalchemy as sa
@@ -72,6 +72,12 @@ def restart(process, owners, **environment):
     owners.wait_for_operations(OPERATIONS)
 
 
+def drain_old_api(made, name):
+    """Take an API out of the load balancer, as the manual says: 0.2.0 drops its newest connections when it stops."""
+    port = dict(zip(("api-1", "api-2"), made.ports.apis, strict=True)).get(name)
+    return made.balancers[made.ports.compute].draining(port) if port else nullcontext()
+
+
 def get_agent_releases(admin):
     rows = admin.get("/status", service="/scheduler")["status"]["agents"]
     return {row["release"]: row["hosts"] for row in rows if row["state"] == "up"}
@@ -109,7 +115,8 @@ def test_no_request_fails_and_servers_move_between_the_releases(release, order, 
             for name in (name for service in ORDERS[order] for name in made.processes if name.startswith(service)):
                 if name == "agent-1":  # in the weeks until their upgrade, old agents restart too
                     restart(made.processes["agent-2"], owners, **old)
-                restart(made.processes[name], owners)
+                with drain_old_api(made, name):
+                    restart(made.processes[name], owners)
                 if name == "conductor-1":  # this time, the old conductor takes over from the new one
                     restart(made.processes[name], owners)
                 if name == "agent-1":

@@ -27,6 +27,8 @@ _MAX_PIPELINED = 16
 """Requests that a client may send before it has received the response to an earlier one."""
 _MIN_UPLOAD_PROGRESS = 64 * 1024
 """Minimum bytes that an upload must deliver within `transfer_seconds`."""
+_LAST_REQUEST_SECONDS = 1.0
+"""How long a stopping server waits for the first request of a connection, or for the rest of a request."""
 
 
 class Phase(IntEnum):
@@ -217,7 +219,14 @@ class Connection(HttpToolsProtocol):
         super().on_headers_complete()
 
     def shutdown(self) -> None:
-        """Handle server shutdown: let a running request complete, or close an idle connection."""
+        """Handle server shutdown: answer a request that runs or is arriving, and close the connection."""
+        if self.phase is Phase.REQUEST and not self._idle:
+            self.retire(within=_LAST_REQUEST_SECONDS)
+            self.loop.call_later(_LAST_REQUEST_SECONDS, self._close_after_response)
+        else:
+            self._close_after_response()
+
+    def _close_after_response(self) -> None:
         if not self._ready:
             self.abort()
         elif self.phase in (Phase.REQUEST, Phase.EVENTS):

@@ -79,7 +79,7 @@ class HttpServer:
         self._thread = threads.start("http", partial(_run, self._server, sockets, gateway))
 
     def stop(self) -> None:
-        """Stop accepting requests, let running requests finish, and close idle connections."""
+        """Stop accepting connections, answer the requests that run or are arriving, and close idle connections."""
         if self._server is not None and self._thread is not None:
             self._server.should_exit = True
             self._thread.join(_SHUTDOWN_TIMEOUT + 2)
@@ -106,15 +106,15 @@ def _create_websocket_protocol(**kwargs: Any) -> Any:
 
 def _create_uvicorn_server(gateway: Gateway, settings: ServerSettings, *, websockets: bool) -> Server:
     from uvicorn.config import Config
-    from uvicorn.server import Server
 
     from kilonova.http.server.connections import Connection, ConnectionTable
+    from kilonova.http.server.shutdown import GracefulServer
 
     logging.getLogger("uvicorn.error").setLevel(logging.ERROR)  # uvicorn warns of each malformed request
     table = ConnectionTable(settings)
     connection: Any = partial(Connection, table=table)
     websocket: Any = _create_websocket_protocol if websockets else "none"
-    return Server(
+    return GracefulServer(
         Config(
             gateway,
             loop="asyncio",

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kilonova.cmd.support.certificate_generation import generate
 from kilonova.conf.load import load
 from kilonova.core import json
 from kilonova.http.auth import Auth
+from kilonova.http.server.settings import create_tls_context
 from kilonova.http.transport import WsgiTransport
 from tests.unit.http.fake_keystone import CREDENTIALS, Keystone
 
@@ -44,3 +48,11 @@ def echo() -> Echo:
 def stop_waits_forever(monkeypatch):
     """Take away the timeout of `HttpServer.stop`, so that a test hangs if a connection holds it up."""
     monkeypatch.setattr("kilonova.http.server.server._SHUTDOWN_TIMEOUT", 86400)
+
+
+@pytest.fixture
+def certificate(tmp_path: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    """For the server, and for its clients."""
+    authority, server, key = generate(["localhost"])
+    (tmp_path / "server.pem").write_text(server + key)
+    return create_tls_context(str(tmp_path / "server.pem"), None), ssl.create_default_context(cadata=authority)

@@ -6,14 +6,12 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from kilonova.cmd.support.certificate_generation import generate
 from kilonova.core import clock
-from kilonova.http.server.settings import ServerSettings, create_tls_context
+from kilonova.http.server.settings import ServerSettings
 from tests.unit.http.raw_http import ask, client, listening, until_closed
 
 pytestmark = pytest.mark.integration
@@ -103,14 +101,6 @@ def test_a_client_that_reads_at_its_own_pace_gets_everything(app: App) -> None:
             received += len(piece)
             clock.sleep(0.05)
         assert received > 50_000_000
-
-
-@pytest.fixture
-def certificate(tmp_path: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """For the server, and for its clients."""
-    authority, server, key = generate(["localhost"])
-    (tmp_path / "server.pem").write_text(server + key)
-    return create_tls_context(str(tmp_path / "server.pem"), None), ssl.create_default_context(cadata=authority)
 
 
 @pytest.mark.usefixtures("stop_waits_forever")
