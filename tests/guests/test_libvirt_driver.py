@@ -19,7 +19,7 @@ from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorUnreachable
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.guest import consoles, domains, power
 from kilonova.virt.libvirt.host import processes
 from kilonova.virt.libvirt.network import interfaces
 from tests.guests import boot_sector
@@ -239,3 +239,18 @@ def test_a_rescue_boots_from_its_image(
     wait_long(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid))
     driver.unrescue(HOST, spec)
     assert not any(driver.hypervisor(HOST).instances_path.rglob("*.rescue"))
+
+
+def test_a_rescue_system_has_no_network_while_it_shuts_down(hosts: Hosts, driver: LibvirtDriver, monkeypatch) -> None:
+    def list_links() -> list[str]:
+        xml = domains.read_xml(domains.get(driver.hypervisor(HOST), spec.uuid))
+        return ["up" if one.find("link[@state='down']") is None else "down" for one in xml.iter("interface")]
+
+    spec = hosts.guest(image=hosts.images.add(BLANK, os_shutdown_timeout="0"), vifs=(hosts.port(), hosts.port()))
+    at_shutdown, shut_down = [], power.shut_down
+    monkeypatch.setattr(power, "shut_down", lambda *given: (at_shutdown.append(list_links()), shut_down(*given))[1])
+    driver.start(HOST, spec)
+    driver.rescue(HOST, spec, hosts.image, None, None)
+    driver.unrescue(HOST, spec)
+    assert at_shutdown == [["up", "up"], ["down", "down"]]
+    assert list_links() == ["up", "up"]

@@ -68,6 +68,17 @@ def test_a_rescue_system_repairs_the_disk_of_the_guest(guest: Guest) -> None:
         guest.act("unrescue").booted().run("test -e /repaired")
 
 
+@pytest.mark.full
+def test_unrescue_saves_the_repairs_and_lets_no_login_reach_the_rescue_system(guest: Guest) -> None:
+    guest.act("rescue", {}, then="RESCUE").booted("RESCUE")
+    slow = r"printf '#!/bin/sh\necho GUEST: busy >/dev/console; sleep 15; shutdown\n' >/etc/acpi/PWRF/00000080"
+    guest.run(f"{slow} && mount /dev/vdb2 /mnt && echo cached >/mnt/unsynced")
+    guest.cloud.admin.ok("POST", f"/servers/{guest.id}/action", {"unrescue": None})
+    guest.says("GUEST: busy")
+    assert guest.run("cat /unsynced") == "cached"
+    guest.booted()
+
+
 def test_a_rebuilt_guest_has_a_new_disk_and_its_old_address(cloud: GuestCloud, guest: Guest) -> None:
     address = guest.fixed_ip
     guest.run("touch ~/old; sync")

@@ -10,6 +10,7 @@ from kilonova.virt.libvirt.guest import domains, lifecycle, power, rescue_hardwa
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain
+from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import disks
 
 
@@ -45,6 +46,7 @@ def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
     """
     domain, directory = domains.get(host, guest.uuid), host.get_directory(guest.uuid)
     if domains.read_record(domain).rescue_image is not None:
+        interfaces.set_links_down(domain)  # or a login that waits for the guest would reach the rescue system
         _shut_down(host, domain, guest)  # so that the repairs are written to the disk
     elif not disks.has_rescue(host, directory):
         return domains.get_state(domain)

@@ -7,19 +7,24 @@ no tap. A host with os-vif leaves Open vSwitch to `os_vif_ports`; any other host
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Collection
 from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.driver import GuestFailed
+from kilonova.virt.libvirt.domain_xml.elements import put
 from kilonova.virt.libvirt.domain_xml.interface import count_queues
+from kilonova.virt.libvirt.errors import is_connection_lost
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.network import bandwidth, bindings, os_vif_ports, sr_iov
 from kilonova.virt.libvirt.network.bandwidth import OVS_VSCTL
 from kilonova.virt.libvirt.network.os_vif_ports import PluggedPort
 
+LOG = logging.getLogger(__name__)
 _BRIDGE_SECONDS: Final = 30.0  # how long to wait for the network service to create a bridge
 
 
@@ -97,6 +102,18 @@ def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Co
     for tap, (owner, vif_type) in taps.items():
         if owner == server and tap not in retained and not _is_set_aside(host, tap):
             _delete(host, tap, vif_type)
+
+
+def set_links_down(domain: Domain) -> None:
+    """Disconnect a running guest's interfaces until its next start, except those for which libvirt cannot do so."""
+    for interface in domains.read_xml(domain).iterfind("devices/interface"):
+        put(interface, "link/@state", "down")
+        try:
+            domain.updateDeviceFlags(ET.tostring(interface, encoding="unicode"), libvirt.VIR_DOMAIN_AFFECT_LIVE)
+        except libvirt.libvirtError as error:
+            if is_connection_lost(error):
+                raise
+            LOG.info("A link of server %s was not set down: %s", domain.UUIDString(), error)
 
 
 def list_taps(host: Hypervisor) -> dict[str, tuple[str, str]]:
