@@ -254,3 +254,20 @@ def test_a_rescue_system_has_no_network_while_it_shuts_down(hosts: Hosts, driver
     driver.unrescue(HOST, spec)
     assert at_shutdown == [["up", "up"], ["down", "down"]]
     assert list_links() == ["up", "up"]
+
+
+@pytest.mark.parametrize("bus", [None, "usb"])
+@pytest.mark.parametrize("seconds", [None, 7])
+def test_a_rescue_system_has_the_shutdown_timeout_of_its_own_image(
+    hosts: Hosts, driver: LibvirtDriver, monkeypatch, bus, seconds
+) -> None:
+    spec = hosts.guest(image=hosts.images.add(BLANK, os_shutdown_timeout="0"))
+    image = hosts.images.add(BLANK, **({"os_shutdown_timeout": str(seconds)} if seconds else {}))
+    timeouts = []
+    monkeypatch.setattr(power, "shut_down", lambda _, domain, timeout: (timeouts.append(timeout), domains.stop(domain)))
+    driver.start(HOST, spec)
+    driver.rescue(HOST, spec, image, bus and "disk", bus)
+    driver.unrescue(HOST, spec)
+    assert timeouts == [0, seconds or driver.hypervisor(HOST).settings.shutdown_timeout]
+    assert timeouts[1] > 0
+    assert domains.read_record(domains.get(driver.hypervisor(HOST), spec.uuid)).spec.image == spec.image

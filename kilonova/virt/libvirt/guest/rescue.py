@@ -45,9 +45,9 @@ def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
     The rescue disk is deleted last, so that a retry can detect an unfinished unrescue.
     """
     domain, directory = domains.get(host, guest.uuid), host.get_directory(guest.uuid)
-    if domains.read_record(domain).rescue_image is not None:
+    if (record := domains.read_record(domain)).rescue_image is not None:
         interfaces.set_links_down(domain)  # or a login that waits for the guest would reach the rescue system
-        _shut_down(host, domain, guest)  # so that the repairs are written to the disk
+        _shut_down(host, domain, record.spec)  # so that the repairs are written to the disk
     elif not disks.has_rescue(host, directory):
         return domains.get_state(domain)
     started = lifecycle.start(host, guest)

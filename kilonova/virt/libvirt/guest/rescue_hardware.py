@@ -13,15 +13,15 @@ from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 
 def choose_spec(guest: GuestSpec, image: Image, device: str | None, bus: str | None) -> GuestSpec:
-    """Return the guest with the firmware and the device models that the system in a rescue image needs.
+    """Return the guest with the firmware, device models and shutdown timeout that the system in a rescue image needs.
 
     If the image names its device or bus, the guest keeps its own hardware.
     """
-    if device or bus or not guest.strict:
-        return guest
-    names = [name for row in properties.NEEDED_TO_BOOT for name in row.names.split() if ":" not in name]
-    values = {name: image_properties.get_value(image.properties, name) for name in names}
-    merged = guest.image.properties | values | {"architecture": None, image_properties.ADAPTER_TYPE: None}
+    merged = guest.image.properties | {"os_shutdown_timeout": image.properties.get("os_shutdown_timeout")}
+    if guest.strict and not (device or bus):
+        names = [name for row in properties.NEEDED_TO_BOOT for name in row.names.split() if ":" not in name]
+        merged |= {name: image_properties.get_value(image.properties, name) for name in names}
+        merged |= {"architecture": None, image_properties.ADAPTER_TYPE: None}
     return replace(guest, image=Image(guest.image.id, {name: v for name, v in merged.items() if v is not None}))
 
 

@@ -106,7 +106,7 @@ def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Co
 
 def set_links_down(domain: Domain) -> None:
     """Disconnect a running guest's interfaces until its next start, except those for which libvirt cannot do so."""
-    for interface in domains.read_xml(domain).iterfind("devices/interface"):
+    for interface in domains.read_xml(domain).iterfind("devices/interface") if domain.isActive() else ():
         put(interface, "link/@state", "down")
         try:
             domain.updateDeviceFlags(ET.tostring(interface, encoding="unicode"), libvirt.VIR_DOMAIN_AFFECT_LIVE)
