@@ -69,6 +69,7 @@ def follow_readme(shell, version, source):
     python = shell.folder / "tools/kilonova/bin/python"
     assert shell(python, "--version").startswith(f"Python {version}.")
     assert shell(python, "-c", "import kilonova; print(kilonova.__file__)").startswith(str(shell.folder / "tools"))
+    shell(python, "-P", ROOT / "tests/suites/installs/concurrent_decoding.py")
     return python
 
 
