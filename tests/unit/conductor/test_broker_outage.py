@@ -25,6 +25,7 @@ class Cell:
     def __init__(self, cell, api):
         self.database, self.broker, self.probes = cell, threading.Event(), 0
         self.broker.set()
+        self.probed = threading.Event()  # a probe has its own thread, for which nothing waits during an outage
         self.harness = ConductorHarness(cell, api)
         self.monitor = BrokerOutageMonitor(cell, self, DOWN_TIME, GRACE_PERIOD)
         wait = self.monitor._replied.wait
@@ -34,6 +35,7 @@ class Cell:
 
     def call(self, row, request):
         self.probes += 1
+        self.probed.set()
         self.broker.wait()
         return self.harness.bus.call(row, request)
 
@@ -80,6 +82,7 @@ def test_hosts_stay_up_during_an_outage_and_for_as_long_as_more_of_them_reconnec
     last_heartbeat = clock.utcnow()
     made.broker.clear()
     assert made.run(10) == HOSTS - {"a"}
+    assert made.probed.wait(30)
     assert made.probes == 1
     with made.database.read() as connection:
         assert services.get_by_host(connection, ["b"])["b"].last_seen_up == last_heartbeat
