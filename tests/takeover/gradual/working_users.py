@@ -54,7 +54,7 @@ class WorkingUsers:
         elif chance < 0.7:
             self._set_value(self._random.choice(own))
         else:
-            self._send(host, "POST", f"/servers/{self._random.choice(own)}/action", self._random.choice(_ACTIONS))
+            self._act(self._random.choice(own), self._random.choice(_ACTIONS))
 
     def create(self, host):
         networks = self._random.choice(("none", "none", [{"uuid": self._cloud.network}]))
@@ -69,16 +69,21 @@ class WorkingUsers:
         if self._send(self.servers.pop(uuid), "DELETE", f"/servers/{uuid}"):
             self.deleted.add(uuid)
 
+    def _act(self, uuid, action):
+        """Until Nova has scheduled a server, it answers `os-stop` and `os-start` with 404, also without a front."""
+        if action.keys().isdisjoint(("os-stop", "os-start")) or self._read(uuid, "OS-EXT-SRV-ATTR:host"):
+            self._send(self.servers[uuid], "POST", f"/servers/{uuid}/action", action)
+
     def _set_value(self, uuid):
         self.values[uuid].add(value := str(self.counts.total()))
         if self._send(self.servers[uuid], "POST", f"/servers/{uuid}/metadata", {"metadata": {"value": value}}):
             self.values[uuid] = {value}
             assert self._read(uuid) in (None, {"value": value}), "a list lacks a change"
 
-    def _read(self, uuid):
-        """Return a server's metadata from a list; None if the API is down."""
+    def _read(self, uuid, field="metadata"):
+        """Return a field of a server from a list; None if the API is down."""
         listed = self._send(None, "GET", f"/servers/detail?uuid={uuid}")
-        return next((row["metadata"] for row in listed.json()["servers"]), "missing") if listed else None
+        return next((row[field] for row in listed.json()["servers"]), "missing") if listed else None
 
     def _send(self, host, method, path, body=None):
         """Return the response if it is a success."""
