@@ -8,18 +8,19 @@ import tarfile
 from pathlib import Path
 from typing import Final
 
-from kilonova.core.releases import OLDEST_AGENT_RELEASE, is_older
+from kilonova.core.releases import OLDEST_AGENT_RELEASE, is_older, parse
 from tools.distribution import ROOT
 from tools.programs import Failure
 
 RELEASES: Final = ROOT / "tests/upgrade/releases"
-"""A folder for each release, named by its version. Those up to 0.2.0 have no tag, and are named by their commits."""
-_UNTAGGED: Final = {"66f92a6": "0.1.0", "cd224b9": "0.1.0", "9cb1806": "0.2.0"}
+"""A folder for each release, named by its version. Those up to 0.3.0 have no tag, and are named by their commits."""
+_UNTAGGED: Final = {"66f92a6": "0.1.0", "cd224b9": "0.1.0", "9cb1806": "0.2.0", "16284737": "0.3.0"}
 
 
 def release_names() -> list[str]:
-    """Return the names of all recorded releases."""
-    return sorted(folder.name for folder in RELEASES.iterdir() if folder.is_dir())
+    """Return the names of all recorded releases, oldest first."""
+    names = (folder.name for folder in RELEASES.iterdir() if folder.is_dir())
+    return sorted(names, key=lambda name: (parse(get_version(name)), name))
 
 
 def get_version(release: str) -> str:

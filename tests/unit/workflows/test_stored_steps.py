@@ -8,12 +8,13 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.core.errors import Conflict
+from kilonova.core.releases import is_older
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine import state_machine, stored_steps
 from kilonova.workflows.engine.numbered_steps import NUMBERED_STEPS
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Parked, Step, StepFailed, Workflow
 from tests.workflows.toy_cloud import CELL, untyped
-from tools.released import RELEASES, release_names
+from tools.released import RELEASES, get_version, release_names
 
 Row = namedtuple("Row", "name params state step log")
 
@@ -169,7 +170,7 @@ def test_each_step_of_a_release_is_continued_at_that_step(release, back):
     for name, facts in json.loads((RELEASES / release / "interfaces.json").read_text())["workflows"].items():
         steps = list({number: step for step, number in reversed(facts["steps"].items())}.values())
         steps.sort(key=facts["steps"].get)
-        named = {"steps": steps} if "." in release else {}  # see `RELEASES`
+        named = {} if is_older(get_version(release), "0.3.0") else {"steps": steps}
         for number, step in enumerate(steps):
             log = json.dumps({"since": 1, "back": back} | named)
             plan, checkpoint = plans.read(Row(name, "{}", "undoing" if back else "running", number, log))
