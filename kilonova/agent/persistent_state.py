@@ -51,7 +51,7 @@ Kind = Literal["report", "provider"]
 class AgentState:
     """The agent's SQLite state file, `agent.db`. Methods raise the errors of `sql.local_store`."""
 
-    def __init__(self, directory: str | Path, synchronous: str = "normal") -> None:
+    def __init__(self, directory: str | Path, synchronous: str = "full") -> None:
         self._path = path = Path(directory) / FILE_NAME
         path.parent.mkdir(parents=True, exist_ok=True)
         self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
@@ -214,7 +214,7 @@ def _read_epochs(db: sqlite3.Connection, ticket: CommandId) -> _Epochs:
     return _Epochs(*(found.get(key, -1) for key in keys))
 
 
-def load_agent_id(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:
+def load_agent_id(directory: str | Path, prefix: str, synchronous: str = "full") -> str:
     """Return the persistent agent id of a state directory, generating it on first use."""
     state = AgentState(directory, synchronous)
     try:

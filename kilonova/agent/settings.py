@@ -65,7 +65,7 @@ class AgentSettings:
     mdev_types: tuple[MdevType, ...] = ()
     report_in_placement: bool = option("pci.report_in_placement")
     provider_configs: Mapping[str, ProviderConfig] = field(default_factory=dict)
-    sqlite_synchronous: str = option("DEFAULT.sqlite_synchronous")
+    sqlite_synchronous: str = option("DEFAULT.sqlite_synchronous", default="normal")  # `from_conf` always sets it
     my_shared_fs_storage_ip: str | None = option("DEFAULT.my_shared_fs_storage_ip", default=None)
     console_proxies: Mapping[str, str] = field(default_factory=dict)
     max_concurrent_live_migrations: int = option("DEFAULT.max_concurrent_live_migrations")

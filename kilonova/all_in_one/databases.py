@@ -149,17 +149,19 @@ class Databases:
         Pool options apply to database servers only. SQLite connections are cheap, so more of them stay open.
         """
         if url.startswith("sqlite"):
-            self.opened.append(self._open_file(url, schema))
+            self.opened.append(self._open_file(url, schema, database_urls.get_synchronous(conf, group)))
         else:
             self.opened.append(database_urls.build_opener(conf, group)(url))
             if schema != "cell":
                 connectivity.wait(self.opened[-1])
         return self.opened[-1]
 
-    def _open_file(self, url: str, schema: str) -> Database:
+    def _open_file(self, url: str, schema: str, synchronous: str) -> Database:
         directory, temporary = self._settings.database_dir.absolute(), self._settings.temporary
         directory.mkdir(parents=True, exist_ok=True)
-        database = Database(url, synchronous=self.conf.sqlite_synchronous, small=temporary)
+        if temporary:  # whatever the database's group says
+            synchronous = self.conf.sqlite_synchronous
+        database = Database(url, synchronous=synchronous, small=temporary)
         path = Path(database.url.database or "")
         if path.parent == directory:
             database_templates.create_missing(path, schema, durable=not temporary)

@@ -18,6 +18,7 @@ from kilonova.all_in_one.resettable_cloud import CloudNotRunning, ReplaceableClo
 from kilonova.bus import notifications
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.config_files import read_assignments
+from kilonova.conf.database_urls import relax_durability_if_simulated
 from kilonova.conf.load import ConfigError, load
 from kilonova.conf.review import review
 from kilonova.conf.unsupported_options import PROCESSES
@@ -120,6 +121,7 @@ def try_settings(settings: AllInOneSettings) -> None:
 
 def _create_shared(settings: AllInOneSettings, conf: Any, waits: TaskWaits | None) -> SharedResources:
     placement_conf = load(settings.config_files, {"state_path": conf.state_path}, application="placement", warn=False)
+    placement_conf.set_default("sqlite_synchronous", conf.sqlite_synchronous)
     return SharedResources(conf, placement_conf, waits)
 
 
@@ -176,6 +178,8 @@ def _load_conf(settings: AllInOneSettings) -> Any:
 
         qemu_guests.check_config(settings, conf)
         conf.set_default("reserved_host_memory_mb", 0)  # the hosts' memory already excludes the machine's reserve
+    else:
+        relax_durability_if_simulated(conf)
     return conf
 
 

@@ -74,10 +74,23 @@ def build_opener(conf: Any, group: str = "database") -> Callable[[str], Database
 
     options = conf[group]
     pool = {"pool_size": options.max_pool_size, "max_overflow": options.max_overflow}
-    synchronous = conf.sqlite_synchronous
+    synchronous = get_synchronous(conf, group)
     if options.pool_timeout is not None:
         pool["pool_timeout"] = max(0, options.pool_timeout)
     return lambda url: Database(expand_database_url(url, options.connection), synchronous=synchronous, **pool)
+
+
+def get_synchronous(conf: Any, group: str) -> str:
+    """Return SQLite's PRAGMA `synchronous` for a group's databases. The group's option counts only if it is set."""
+    if conf.get_location("sqlite_synchronous", group).location.is_user_controlled:
+        return "full" if conf[group].sqlite_synchronous else "normal"
+    return str(conf.sqlite_synchronous)
+
+
+def relax_durability_if_simulated(conf: Any) -> None:
+    """Let SQLite skip the flush after each commit by default, if the process's own guests are simulated."""
+    if (conf.compute_driver or "simulated") == "simulated":
+        conf.set_default("sqlite_synchronous", "normal")
 
 
 def _build_sqlite_url(conf: Any, name: str) -> str:

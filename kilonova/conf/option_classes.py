@@ -70,7 +70,7 @@ HARMLESS: Final[Mapping[str, str]] = {
             db_max_retry_interval db_max_retries""",
     "Kilonova sets up its own database sessions, and reads from `connection`": f"""
         {_DATABASES}: backend slave_connection asyncio_connection asyncio_slave_connection synchronous_reader
-            mysql_sql_mode sqlite_synchronous""",
+            mysql_sql_mode""",
     "it only controls Nova's diagnostics": f"""
         DEFAULT: backdoor_port backdoor_socket log_options fatal_deprecations instance_format instance_uuid_format
         {LOGIN_GROUPS}: collect_timing split_loggers

@@ -15,6 +15,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.agent.startup_heartbeat import StartupHeartbeat
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
+from kilonova.conf.database_urls import relax_durability_if_simulated
 from kilonova.conf.load import ConfigError
 from kilonova.core import liveness
 from kilonova.core.readiness import OK, Check
@@ -58,6 +59,7 @@ def create_agent_service(conf: Any, before_start: Callable[[], None] = lambda: N
     """
     directory = Path(conf.state_path)
     directory.mkdir(parents=True, exist_ok=True)
+    relax_durability_if_simulated(conf)
     if conf.compute_driver == LIBVIRT:
         from kilonova.wiring import libvirt_host
 

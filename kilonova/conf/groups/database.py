@@ -24,4 +24,10 @@ OPTS = (
         "pool_timeout",
         help="Seconds that a request waits for a free database connection before failing with 503; unset means 30.",
     ),
+    cfg.BoolOpt(
+        "sqlite_synchronous",
+        default=True,
+        help="Sync each commit of this SQLite database to disk. If set, it overrides [DEFAULT] sqlite_synchronous:"
+        " true means `full`, and false `normal`.",
+    ),
 )

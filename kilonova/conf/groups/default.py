@@ -12,10 +12,11 @@ STATE_PATH = cfg.StrOpt(
 
 SQLITE_SYNCHRONOUS = cfg.StrOpt(
     "sqlite_synchronous",
-    default="normal",
+    default="full",
     choices=("normal", "full"),
     help="Durability of SQLite commits: `full` syncs each commit to disk and loses nothing at a power failure;"
-    " `normal` may lose the most recent commits.",
+    " `normal` may lose the most recent commits. `kilonova up` and agents default to `normal` if their guests are"
+    " simulated.",
 )
 
 IGNORED_OPTIONS = cfg.ListOpt(

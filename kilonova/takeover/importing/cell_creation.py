@@ -46,7 +46,7 @@ def ensure_tables(url: str, prepare: Callable[[Database], None]) -> None:
 
 @contextmanager
 def _open(url: str) -> Iterator[Database]:
-    database = Database(url)
+    database = Database(url, synchronous="full")
     try:
         with translate_errors(database):
             yield database

@@ -75,7 +75,7 @@ class SimulatedSettings:
     faults: tuple[InjectedFault, ...] = ()
     host_ip: str | None = option("DEFAULT.my_ip")
     hardware: Hardware = field(default_factory=Hardware)
-    synchronous: str = option("DEFAULT.sqlite_synchronous")
+    synchronous: str = option("DEFAULT.sqlite_synchronous", default="normal")
     consoles: ConsoleAddresses = field(default_factory=ConsoleAddresses)
     link: MigrationLink = MigrationLink()
     cpu_load: CpuLoad = field(default_factory=CpuLoad)
