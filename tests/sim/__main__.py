@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import logging
 import os
+import re
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import Any
 
 _HASHES = "PYTHONHASHSEED"
 
@@ -23,6 +25,7 @@ def main() -> int:
     parser.add_argument("--log", action="store_true", help="print the log")
     parser.add_argument("--known-faults", action="store_true", help="put each back, and say which seed finds it")
     parser.add_argument("--host-failures", action="store_true", help="let hosts fail, with high availability")
+    parser.add_argument("--restores", action="store_true", help="restore backups of databases, and let hosts fail")
     asked = parser.parse_args()
     logging.disable(logging.NOTSET if asked.log else logging.CRITICAL)
     if asked.log:
@@ -30,13 +33,15 @@ def main() -> int:
 
     # These import all of the product, of which nothing may come after `install`.
     from tests.sim import host_failures, known_faults, threading_primitives
+    from tests.sim.restores import run as restores
 
     assert known_faults.FAULTS
+    assert restores.DEADLINE_S
     threading_primitives.install()
     seeds = [asked.seed] if asked.seed is not None else range(asked.first, asked.first + asked.seeds)
     if asked.known_faults:
-        return _find_known(seeds, of_host_failures=asked.host_failures)
-    failed = sum(not _run(seed, asked) for seed in seeds)
+        return _find_known(seeds, asked)
+    failed = sum(not (_run_restore if asked.restores else _run)(seed, asked) for seed in seeds)
     if asked.host_failures:
         print("Seen:", ", ".join(f"{name} {count}" for name, count in sorted(host_failures.seen.items())))
     print(f"{failed} of {len(seeds)} seeds failed")
@@ -65,18 +70,48 @@ def _run(seed: int, asked: argparse.Namespace) -> bool:
     return outcome.error is None
 
 
-def _find_known(seeds: Sequence[int], *, of_host_failures: bool) -> int:
-    from tests.sim import host_failures, run
-    from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, inject_bug
+def _run_restore(seed: int, asked: argparse.Namespace) -> bool:
+    """Whether all is well. A broken rule takes one line."""
+    from tests.sim.restores.run import simulate
+    from tests.sim.restores.story import Violation
 
-    missed, simulate = 0, (host_failures if of_host_failures else run).simulate
-    for name in HOST_FAILURE_FAULTS if of_host_failures else FAULTS:
-        with inject_bug(name):
-            found = next(((seed, error) for seed in seeds if (error := simulate(seed).error) is not None), None)
+    outcome = simulate(seed, is_traced=asked.trace)
+    if asked.trace:
+        print(*outcome.runner.trace, sep="\n")
+    if asked.trace or asked.seed is not None:
+        print(outcome.journal)
+    if outcome.error is not None:
+        if not isinstance(outcome.error, Violation):
+            traceback.print_exception(outcome.error, file=sys.stdout)
+        print(f"python -m tests.sim --restores --seed {seed}  # {outcome.error}", flush=True)
+    return outcome.error is None
+
+
+def _find_known(seeds: Sequence[int], asked: argparse.Namespace) -> int:
+    from tests.sim import host_failures, run
+    from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, RESTORE_FAULTS
+    from tests.sim.restores import run as restores
+
+    kind, faults = (host_failures, HOST_FAILURE_FAULTS) if asked.host_failures else (run, FAULTS)
+    kind, faults = (restores, RESTORE_FAULTS) if asked.restores else (kind, faults)
+    missed = 0
+    for name in faults:
+        found = next(((seed, error) for seed in seeds if (error := _try_bug(kind.simulate, seed, name))), None)
         missed += found is None
         what = "no seed finds it" if found is None else f"seed {found[0]} finds it: {str(found[1])[:200]}"
         print(f"{name}: {what}", flush=True)
     return 1 if missed else 0
+
+
+def _try_bug(simulate: Callable[[int], Any], seed: int, name: str) -> BaseException | None:
+    """Return the error of a seed with a bug. One that is named after a rule must break it, and be the only cause."""
+    from tests.sim.known_faults import inject_bug
+
+    with inject_bug(name):
+        error = simulate(seed).error
+    if error is None or not (rule := re.match(r"rule \d", name)):
+        return error
+    return error if str(error).startswith(rule[0]) and simulate(seed).error is None else None
 
 
 if __name__ == "__main__":

@@ -206,8 +206,7 @@ class SimulatedCloud(Cloud):
         self.repaired = Counter[str]()
         self.bus = Bus(self)
         self._open_services(self)
-        self.net.start()
-        self.disks.start()
+        self._start_services()
         self.driver = self.hypervisors = Hypervisors(
             str(self.folder / "guests.db"), hosts=HOSTS, sources=CloudSources(self)
         )
@@ -261,6 +260,10 @@ class SimulatedCloud(Cloud):
         return self._create_context(Cells(self.files["api"], self.files.__getitem__), self.bus)
 
     # -- services ------------------------------------------------------------------------------------------------------
+
+    def _start_services(self) -> None:
+        self.net.start()
+        self.disks.start()
 
     def _rest(self, name: str, app: Any, path: str) -> RestClient:
         way, own = PacedTransport(self._behind(name, app), name, self), FixedToken("token")

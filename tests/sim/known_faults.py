@@ -11,7 +11,9 @@ from unittest.mock import Mock, patch
 
 import msgspec
 
+from kilonova.agent import commands
 from kilonova.agent.evacuated_guests import EvacuatedGuests
+from kilonova.bus.calls import ReconcileResult
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.ha import destinations, leftovers, plan
@@ -23,17 +25,22 @@ from kilonova.compute.servers.storage import volume_attachments
 from kilonova.conductor.ha import monitor
 from kilonova.conductor.ha.attempt import Attempt
 from kilonova.conductor.ha.silence import Silence
+from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
+from kilonova.virt.simulated import snapshots
+from kilonova.virt.simulated.store import GuestStore
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Step
 from kilonova.workflows.moves import evacuate, recovery
 from tests.sim import cloud
+from tests.sim.restores.hypervisors import MarkedHypervisors
 from tests.workflows.harness import _changed
 
 _override, _build_message = action_start.cancel_workflows, destinations._build_message
+_remove = GuestStore.remove
 
 
 def _attach_unrecorded(
@@ -115,6 +122,26 @@ def _prefer_stopped() -> Iterator[None]:
         yield
 
 
+def _remove_with_disks(store: GuestStore, host: str, server: str, **_keep: bool) -> None:
+    _remove(store, host, server, keep_disks=False)
+
+
+def _stop_guests(driver: MarkedHypervisors, _changed: Any) -> None:
+    (host,) = driver.hosts()
+    for guest in driver.guests(host):
+        driver.power(host, guest.server, "shutdown", 0)
+
+
+def _attach_instead(driver: MarkedHypervisors, host: str, server: str, device: Any) -> None:
+    for vif in driver.spec(host, server).vifs:
+        driver.detach(host, server, vif, 0)
+    super(MarkedHypervisors, driver).attach(host, server, device)
+
+
+def _forget_attach(driver: MarkedHypervisors, host: str, server: str, _device: Any) -> None:
+    driver.guest(host, server)
+
+
 _FORGETFUL: Final = [_changed(workflow, _forget_allocation) for workflow in WORKFLOWS]
 
 FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
@@ -144,10 +171,21 @@ HOST_FAILURE_FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]]
     "stopped servers get room first": _prefer_stopped,
     "failed hosts do not share the room": lambda: patch.object(plan, "_list_waiting", lambda *_: ([], [])),
 }
+RESTORE_FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
+    "rule 1: a hard reboot deletes the root disk": lambda: patch.object(GuestStore, "remove", _remove_with_disks),
+    "rule 1: an unshelved server gets an empty disk": lambda: patch.object(snapshots, "read_boot_count", lambda *_: 0),
+    "rule 2: a resize leaves the original running": lambda: patch.object(commands, "power", _ignore),
+    "rule 3: an agent stops its guests when it starts": lambda: patch.object(MarkedHypervisors, "watch", _stop_guests),
+    "rule 3: a new device replaces the interfaces": lambda: patch.object(MarkedHypervisors, "attach", _attach_instead),
+    "rule 4: a guest does not get its new device": lambda: patch.object(MarkedHypervisors, "attach", _forget_attach),
+    "rule 4: a guest without a record is not reported": lambda: patch.object(
+        ReconcilerLoop, "_run_on_request", lambda *_: ReconcileResult((), ())
+    ),
+}
 
 
 @contextmanager
 def inject_bug(name: str) -> Iterator[None]:
     """Patch the named bug into the product during the block."""
-    with (FAULTS | HOST_FAILURE_FAULTS)[name]():
+    with (FAULTS | HOST_FAILURE_FAULTS | RESTORE_FAULTS)[name]():
         yield

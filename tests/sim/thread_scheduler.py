@@ -104,7 +104,8 @@ class ThreadScheduler:
     """The thread scheduler and clock of one run.
 
     restless: the probability of a thread switch at a yield point. errors: uncaught exceptions, with the names of their
-    threads. at: functions to call at the n-th yield point of a kind.
+    threads. at: functions to call at the n-th yield point of a kind. on_point: is called at each, with its description
+    and kind.
     """
 
     seed: int
@@ -117,6 +118,7 @@ class ThreadScheduler:
     errors: list[tuple[str, BaseException]] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     at: dict[tuple[str, int], Callable[[Worker], object]] = field(default_factory=dict)
+    on_point: Callable[[str, str], object] | None = None
 
     def __post_init__(self) -> None:
         self.random = random.Random(self.seed)
@@ -125,6 +127,7 @@ class ThreadScheduler:
         self._all: list[Worker] = []
         self._deadlines: list[tuple[float, int, int, Worker]] = []
         self._finished = threading.Event()
+        self._is_uninterrupted = False
 
     # -- from outside --------------------------------------------------------------------------------------------------
 
@@ -159,8 +162,12 @@ class ThreadScheduler:
         me = current()
         if me.doomed:
             raise Killed
+        if self._is_uninterrupted:
+            return
         self.note(me, what)
         self.counts[kind] += 1
+        if self.on_point is not None:
+            self.on_point(what, kind)
         action = self.at.pop((kind, self.counts[kind]), None)
         if action is not None:
             action(me)
@@ -220,6 +227,15 @@ class ThreadScheduler:
         me.processes.pop()
         if me.doomed:
             raise Killed
+
+    @contextmanager
+    def uninterrupted(self) -> Iterator[None]:
+        """Skip the yield points of the block, which must not wait."""
+        self._is_uninterrupted = True
+        try:
+            yield
+        finally:
+            self._is_uninterrupted = False
 
     def kill(self, process: Process) -> None:
         """End a process: its threads run next, to their end, and nobody else before."""
