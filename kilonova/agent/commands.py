@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.agent import guest_checks
+from kilonova.agent import guest_checks, guest_versions
 from kilonova.agent.claims import Claims
 from kilonova.bus import guest_commands
 from kilonova.bus.calls import (
@@ -166,6 +166,8 @@ def power(driver: Driver, claims: Claims, request: guest_commands.Power) -> Resu
     lifecycle, host, server = need(driver, Lifecycle), request.ticket.host, request.ticket.server
     if request.if_there and not _exists(driver, host, server):
         return {}
+    if request.reverted:
+        guest_versions.keep_original(driver, host, server, request.reverted)
     if request.state == "reboot-hard":  # sent by conductors of release 0.1.0
         lifecycle.power(host, server, "shutdown", 0)
         return _build_state_result(lifecycle.power(host, server, "running", request.timeout))
@@ -259,9 +261,11 @@ def pack(driver: Driver, claims: Claims, request: guest_commands.MigrateDiskAndP
 def unpack(driver: Driver, claims: Claims, request: guest_commands.FinishMigration) -> Result:
     """Create the resized copy of a guest on the destination, and return the same fields as `spawn`.
 
-    The copy claims its own CPUs and devices, even on the same host as the original.
+    The copy claims its own CPUs and devices, even on the same host as the original. Raises GuestAborted.
     """
     migrator, lifecycle, host = need(driver, ColdMigration), need(driver, Lifecycle), request.ticket.host
+    if guest_versions.is_in_use(driver, host, request.guest.uuid, request.migration, "copy"):
+        raise GuestAborted(reason="The resize has been carried out already. The database may have been restored.")
     migrator.discard(
         host, request.guest.uuid, request.migration, "copy", request.guest.disks
     )  # from an interrupted attempt
@@ -284,6 +288,8 @@ def activate(driver: Driver, claims: Claims, request: guest_commands.ActivateGue
     except (GuestNotFound, NotInDriver):
         if not (request.if_packed and _exists(driver, host, server)):
             raise
+    if request.if_packed and request.version == "original":  # the resize is undone
+        guest_versions.keep_original(driver, host, server, request.migration)
     if request.guest is not None:
         with claims.claim(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
@@ -293,10 +299,11 @@ def activate(driver: Driver, claims: Claims, request: guest_commands.ActivateGue
 
 def discard(driver: Driver, _claims: Claims, request: guest_commands.DiscardGuestVersion) -> Result:
     """Delete the original guest or its resized copy, whichever the request names, at the end of a resize."""
+    host, server = request.ticket.host, request.ticket.server
+    if guest_versions.is_in_use(driver, host, server, request.migration, request.version):
+        return {"in_use": True}
     if offers(driver, ColdMigration):  # else the host has no version
-        need(driver, ColdMigration).discard(
-            request.ticket.host, request.ticket.server, request.migration, request.version, request.disks
-        )
+        need(driver, ColdMigration).discard(host, server, request.migration, request.version, request.disks)
     return {}
 
 
@@ -437,4 +444,5 @@ def list_guests(
         )
         for host, guest in listed
     )
+    guests = tuple(guest_versions.describe(driver, one) if one.server == request.resize_of else one for one in guests)
     return Guests(guests, tuple(by_host))

@@ -5,8 +5,8 @@ commands then wait for the urgent one. A duplicate command runs once, but its re
 After a transient error (`errors.TryAgain`), a command is retried instead of reported.
 
 Each command carries its workflow's epoch, a counter that rises when another conductor takes the workflow over. A
-command with an outdated epoch is dropped silently, because a result would confuse the new owner. So is a command that
-its own rollback has overtaken.
+command with an outdated epoch is only logged, because a result would confuse the new owner. So is a command that its
+own rollback has overtaken.
 
 A command fails if a later workflow has cancelled the command's workflow. This module knows no command by name.
 """
@@ -299,6 +299,8 @@ class Dispatcher:
             if not self._stopping and not self._state.is_stale(ticket):
                 earlier = self._state.get_result(ticket.id)
                 report = earlier or self._execute(job)
+            elif not self._stopping:
+                LOG.warning("Command %s for server %s is skipped: it was overtaken", ticket.id, ticket.server)
         except TryAgain as error:
             return error
         except Exception:

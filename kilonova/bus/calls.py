@@ -318,11 +318,13 @@ class ListGuests(msgspec.Struct, frozen=True):
 
     choices: fill in `Guest.choices`.
     volumes_of: the server for whose guest to fill in `Guest.volumes`.
+    resize_of: the server for whose guest to fill in `Guest.mark` and `Guest.shared_disks`.
     """
 
     hosts: tuple[str, ...]
     choices: bool = False
     volumes_of: str = ""
+    resize_of: str = ""
 
 
 class Guest(msgspec.Struct, frozen=True):
@@ -333,6 +335,8 @@ class Guest(msgspec.Struct, frozen=True):
     last_workflow: a number that changes whenever a new workflow sends the agent a command for this server.
     choices: what its host has chosen for it (`virt.guest_specs.Choices`), if the request asks for that.
     volumes: the ids of the volumes that it has as disks; None if the agent does not say.
+    mark: its role in its last resize (`bus.guest.format_mark`), or empty; None if the agent does not say.
+    shared_disks: its host reaches the disks that the server has on another host.
 
     A request to remove or stop the guest repeats `last_workflow`. The agent ignores the request if the number has
     changed, because the server may have been migrated to this host meanwhile.
@@ -345,6 +349,8 @@ class Guest(msgspec.Struct, frozen=True):
     last_workflow: int | None = None
     choices: dict[str, str] = {}
     volumes: tuple[str, ...] | None = None
+    mark: str | None = None
+    shared_disks: bool = False
 
 
 class Guests(msgspec.Struct, frozen=True):

@@ -14,6 +14,13 @@ from kilonova.core.pci.requests import PciRequest
 
 Version = Literal["original", "copy"]
 """The two guests of a server from its resize or cold migration until that is confirmed or reverted."""
+Role = Version | Literal["kept"]
+"""A guest's role in a resize. "kept" is the original after the resize was reverted or undone."""
+
+
+def format_mark(migration: str, role: Role) -> str:
+    """Return the mark with which a host records a guest's role in a resize or cold migration."""
+    return f"{migration}.{role}"
 
 
 class Image(msgspec.Struct, frozen=True, omit_defaults=True):

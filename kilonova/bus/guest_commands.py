@@ -82,6 +82,7 @@ class Power(msgspec.Struct, frozen=True):
     guest: for the state "running", the spec from which a stopped guest is started.
     shares, disks: for the state "shutdown", the shares to unmount and the disks to disconnect once the guest is off.
     if_there: succeed even if the guest does not exist.
+    reverted: the resize or cold migration whose original this guest is, and whose revert cannot be undone any more.
 
     Release 0.1.0 omits `guest`, and sends the state "reboot-hard" instead of `Reboot`.
     """
@@ -93,6 +94,7 @@ class Power(msgspec.Struct, frozen=True):
     shares: tuple[Share, ...] = ()
     disks: tuple[Disk, ...] = ()
     if_there: bool = False
+    reverted: str = ""
 
 
 class Reboot(msgspec.Struct, frozen=True):
@@ -208,6 +210,8 @@ class ActivateGuestVersion(msgspec.Struct, frozen=True):
 
 class DiscardGuestVersion(msgspec.Struct, frozen=True):
     """A command to delete one of a cold migration's two guests, the original or the copy. Idempotent.
+
+    A guest that runs, or to which the server has returned, is not deleted. The result then has `in_use`.
 
     disks: the disks that may still be connected to that guest.
     """

@@ -108,6 +108,22 @@ def test_a_kill_at_any_rename_of_a_resize_loses_nothing(hosts: Hosts, to: str, m
         assert fatal == 8
 
 
+@pytest.mark.parametrize(("to", "shared"), [("one", False), ("two", True)])
+def test_no_discard_deletes_an_original_that_is_kept(hosts: Hosts, to: str, shared: bool) -> None:
+    with paired(hosts.driver(), shared=shared) as pair:
+        spec, driver = written(pair, hosts.guest()), pair.driver
+        migration = pair.resize("one", to, spec)
+        driver.keep_original("one", spec.uuid, migration)  # it is not the active one
+        assert driver.mark(to, spec.uuid) == f"{migration}.copy"
+        assert driver.has_shared_files("one", spec.uuid) == shared
+        for _ in range(2):
+            driver.activate("one", spec.uuid, migration, "original")
+            driver.keep_original("one", spec.uuid, migration)
+        driver.discard(to, spec.uuid, migration, "copy", ())
+        driver.discard("one", spec.uuid, migration, "original", ())
+        assert (driver.mark("one", spec.uuid), pair.read("one", spec)) == (f"{migration}.kept", 1)
+
+
 def test_a_late_destination_leaves_the_disks_of_an_undone_resize_alone(hosts: Hosts) -> None:
     with paired(hosts.driver(), shared=True) as pair:
         spec, migration = written(pair, hosts.guest()), ids.new_uuid()

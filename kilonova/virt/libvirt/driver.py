@@ -253,6 +253,10 @@ class LibvirtDriver:
         result: T = self._last_results[host, query]
         return result
 
+    def mark(self, host: str, server: str) -> str:
+        with errors.translate(server):  # also for a guest that is set aside, whose move is being undone
+            return cold.get_mark(self.hypervisor(host), server)
+
     connector = _wrap_call(volumes.get_connector)
 
     validate = _wrap_call(lifecycle.validate)
@@ -289,6 +293,7 @@ class LibvirtDriver:
     unpack = _wrap_change(cold.unpack)
     activate = _wrap_change(cold.activate)
     discard = _wrap_change(cold.discard)
+    keep_original = _wrap_call(cold.keep_original)
 
     describe = _wrap_call(live.describe)
     offer = _wrap_change(live.offer)

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.bus.guest import GuestSpec, Version
+from kilonova.bus.guest import GuestSpec, Role, Version, format_mark
 from kilonova.core import states
 from kilonova.virt.driver import GuestNotFound
 from kilonova.virt.simulated.store import ASIDE, VERSIONED_TABLES, Guest, GuestStore
@@ -45,10 +45,27 @@ def activate(store: GuestStore, host: str, server: str, migration: str, version:
     """Make one `version` of a resized guest, the original or the copy, the active one. Raises GuestNotFound."""
     with store.file.transaction() as db:
         key = _find_key(db, host, server, migration, version)
+        if key is None and version == "original":
+            key = _find_key(db, host, server, migration, "kept")
         if key == server + ASIDE:
             _swap(db, host, server)
     if key is None:
         raise GuestNotFound(server=server, host=host)
+
+
+def get_mark(store: GuestStore, host: str, server: str) -> str:
+    """Return the mark of the host's active guest; empty if it has none."""
+    sql = "SELECT migration, version FROM versions WHERE host = ? AND server = ?"
+    with store.file.connection() as db:
+        row = db.execute(sql, (host, server)).fetchone()
+    return "" if row is None else format_mark(*row)
+
+
+def keep_original(store: GuestStore, host: str, server: str, migration: str) -> None:
+    """Mark the active original as kept, so that no `discard` deletes it."""
+    with store.file.transaction() as db:
+        if _find_key(db, host, server, migration, "original") == server:
+            db.execute(_MARK, (host, server, migration, "kept"))
 
 
 def discard(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
@@ -61,7 +78,7 @@ def discard(store: GuestStore, host: str, server: str, migration: str, version: 
             _swap(db, host, server)
 
 
-def _find_key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Version) -> str | None:
+def _find_key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Role) -> str | None:
     """Return the key under which a resized guest's original or copy is stored; None if the host lacks it."""
     sql = "SELECT server FROM versions WHERE host = ? AND server IN (?, ?) AND migration = ? AND version = ?"
     row = db.execute(sql, (host, server, server + ASIDE, migration, version)).fetchone()

@@ -7,7 +7,6 @@ not depend on workflows, command ids or the control plane.
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import astuple, replace
@@ -23,7 +22,6 @@ from kilonova.bus.live_migration import DriverData, Phase, Plan, Progress
 from kilonova.core import clock, ids, lazy_imports, states
 from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.periodic import PeriodicTasks, Task
-from kilonova.core.errors import TryAgain
 from kilonova.sql.transient_errors import log_failure
 from kilonova.virt.cpu_statistics import CpuTimes
 from kilonova.virt.driver import (
@@ -44,7 +42,7 @@ from kilonova.virt.driver import (
 )
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.live_migration import Intervention
-from kilonova.virt.simulated import cold_migration, snapshots
+from kilonova.virt.simulated import cold_migration, incidents, snapshots
 from kilonova.virt.simulated import hardware as simulated_hardware
 from kilonova.virt.simulated.boot_log import build_boot_log
 from kilonova.virt.simulated.capabilities import list_capabilities
@@ -53,6 +51,7 @@ from kilonova.virt.simulated.console_server import ConsoleServer
 from kilonova.virt.simulated.cpu_load import CpuCounters
 from kilonova.virt.simulated.diagnostics import build_diagnostics
 from kilonova.virt.simulated.faults import FaultPlan
+from kilonova.virt.simulated.incidents import OFF_STATES, to_guest_state
 from kilonova.virt.simulated.live_migration import SimulatedMigrations
 from kilonova.virt.simulated.settings import SimulatedSettings
 from kilonova.virt.simulated.shell import Shell
@@ -61,12 +60,9 @@ from kilonova.virt.simulated.store import Guest, GuestStore, Incident
 with lazy_imports.postpone():
     from kilonova.virt.simulated.refusals import Refusals  # imports modules of the libvirt driver
 
-LOG = logging.getLogger(__name__)
-
 _NAMESPACE = "7b1f4c0e-52a4-5f0f-9f3c-0d5a6a2f6f11"  # node uuids derive from it and the host's name; never change it
 _SUPPORTED_INSTANCES = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
 _DEFAULTS = SimulatedSettings()
-_OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
 POLL_INTERVAL = 0.2  # seconds between polls for incidents that another process has injected
 
 
@@ -184,8 +180,8 @@ class SimulatedDriver:
     def start(self, host: str, guest: GuestSpec, *, paused: bool = False) -> GuestState:
         self._begin("spawn", host, self._settings.delays.spawn)
         known = self._store.get(host, guest.uuid)
-        if known is not None and known.power_state not in _OFF:
-            return _to_guest_state(known)
+        if known is not None and known.power_state not in OFF_STATES:
+            return to_guest_state(known)
         if known is None and not guest.existing:
             self._refusals.check_new(guest)
         return self._boot(host, guest, known, paused=paused)
@@ -207,7 +203,7 @@ class SimulatedDriver:
         spec = msgspec.structs.replace(guest, admin_password=None)
         started = Guest(host, spec, states.POWER_PAUSED if paused else states.RUNNING, boots + 1, _now())
         self._store.put(started, rescue)
-        return _to_guest_state(started)
+        return to_guest_state(started)
 
     def remove(self, host: str, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
         self._begin("destroy", host, self._settings.delays.destroy)
@@ -219,9 +215,9 @@ class SimulatedDriver:
         self._begin("power", host, delay)
         guest = self._get_guest(host, server)
         if boots not in (None, guest.boots):  # it was restarted meanwhile, which takes precedence
-            return _to_guest_state(guest)
+            return to_guest_state(guest)
         target, from_off = _TARGETS[state]
-        off = guest.power_state in _OFF
+        off = guest.power_state in OFF_STATES
         if off and not from_off:
             raise GuestNotRunning(server=server, state=state)
         starts = state == "reboot-soft" or (off and target == states.RUNNING)
@@ -230,14 +226,14 @@ class SimulatedDriver:
         if starts or guest.power_state != target:
             guest = replace(guest, power_state=target)
             self._store.update(guest)
-        return _to_guest_state(guest)
+        return to_guest_state(guest)
 
     def guest(self, host: str, server: str) -> GuestState:
-        return _to_guest_state(self._get_guest(host, server))
+        return to_guest_state(self._get_guest(host, server))
 
     def guests(self, host: str) -> Sequence[GuestState]:
         self._check_host(host)
-        return [_to_guest_state(guest) for guest in self._store.list_guests(host)]
+        return [to_guest_state(guest) for guest in self._store.list_guests(host)]
 
     def spec(self, host: str, server: str) -> GuestSpec:
         return self._get_guest(host, server).spec
@@ -263,13 +259,19 @@ class SimulatedDriver:
     def discard(self, host: str, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
         cold_migration.discard(self._store, host, server, migration, version)
 
+    def mark(self, host: str, server: str) -> str:
+        return cold_migration.get_mark(self._store, host, server)
+
+    def keep_original(self, host: str, server: str, migration: str) -> None:
+        cold_migration.keep_original(self._store, host, server, migration)
+
     # -- rescue
 
     def rescue(self, host: str, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
         self._begin("rescue", host, self._settings.delays.spawn)
         known = self._store.get(host, guest.uuid)
         if known is not None and self._store.get_rescue_image(host, guest.uuid) == with_image.id:
-            return _to_guest_state(known)
+            return to_guest_state(known)
         self._refusals.check_rescue(guest, with_image, device, bus)
         return self._boot(host, guest, known, rescue=with_image.id)
 
@@ -277,7 +279,7 @@ class SimulatedDriver:
         self._begin("rescue", host, self._settings.delays.spawn)
         known = self._get_guest(host, guest.uuid)
         if self._store.get_rescue_image(host, guest.uuid) is None:
-            return _to_guest_state(known)
+            return to_guest_state(known)
         return self._boot(host, guest, known)
 
     # -- snapshots
@@ -306,7 +308,7 @@ class SimulatedDriver:
     def _run_in_guest(self, host: str, server: str, line: str) -> None:
         """Simulate a command to an active guest by writing `line` to its console log."""
         self._begin("order", host, 0.0)
-        if self._get_guest(host, server).power_state in _OFF:
+        if self._get_guest(host, server).power_state in OFF_STATES:
             raise GuestUnharmed(reason=f"guest {server} is not running")
         self._store.append_console_line(host, server, line)
 
@@ -321,7 +323,7 @@ class SimulatedDriver:
         known = self._store.get(host, server)
         if (
             known is not None
-            and known.power_state not in _OFF
+            and known.power_state not in OFF_STATES
             and share.id in self._store.list_mounted_shares(host, server)
         ):
             raise GuestUnharmed(reason=f"guest {server} is not off and uses share {share.id}")
@@ -402,14 +404,14 @@ class SimulatedDriver:
     def console_address(self, host: str, server: str, kind: ConsoleKind) -> ConsoleAddress:
         if kind not in CONSOLE_KINDS:
             raise ConsoleUnavailable(type=kind)
-        if self._get_guest(host, server).power_state in _OFF:
+        if self._get_guest(host, server).power_state in OFF_STATES:
             raise GuestOff(server=server)
         address = getattr(self._settings.consoles, kind)
         return ConsoleAddress(address, self._consoles.get_port(), path=self._consoles.get_path(host, server, kind))
 
     def _open_shell(self, host: str, server: str) -> Shell | None:
         guest = self._store.get(host, server)
-        if guest is None or guest.power_state in _OFF:
+        if guest is None or guest.power_state in OFF_STATES:
             return None
         off = Incident(server, states.SHUTDOWN, "shut down by the guest")
         return Shell(guest, self._store.get_rescue_image(host, server), partial(self._store.add_incident, off))
@@ -441,7 +443,7 @@ class SimulatedDriver:
 
     def land(self, host: str, server: str, migration: str, handover: DriverData) -> GuestState:
         self._begin("land", host, 0.0)
-        return _to_guest_state(self._migrations.land(self._get_guest(host, server), migration, handover))
+        return to_guest_state(self._migrations.land(self._get_guest(host, server), migration, handover))
 
     def withdraw(self, host: str, server: str, migration: str, disks: Sequence[Disk]) -> bool:
         return self._migrations.withdraw(host, server, migration)
@@ -454,21 +456,8 @@ class SimulatedDriver:
         self._watchers[-1].start()
 
     def _apply_incidents(self, changed: Changed) -> float:
-        try:
-            for number, incident in self._store.list_incidents():
-                self._apply_incident(incident, changed)
-                self._store.remove_incident(number)
-        except TryAgain as error:
-            LOG.debug("Failed to apply incidents of simulated guests; will retry: %s", error.text)
+        incidents.apply(self._store, self._hosts, changed)
         return self.look_each
-
-    def _apply_incident(self, incident: Incident, changed: Changed) -> None:
-        for host in self._store.find_hosts(incident.server):
-            guest = self._store.get(host, incident.server)
-            if host in self._hosts and guest is not None and guest.power_state not in _OFF:
-                guest = replace(guest, power_state=incident.power_state)
-                self._store.update(guest)
-                changed(host, _to_guest_state(guest), incident.reason)
 
     # -- common to all commands
 
@@ -489,10 +478,6 @@ class SimulatedDriver:
         if guest is None:
             raise GuestNotFound(server=server, host=host)
         return guest
-
-
-def _to_guest_state(guest: Guest) -> GuestState:
-    return GuestState(guest.spec.uuid, guest.spec.name, guest.power_state)
 
 
 def _now() -> str:

@@ -11,9 +11,10 @@ incomplete. Disks in Ceph are not copied: `ceph.versions` keeps the inactive ver
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
-from kilonova.bus.guest import Disk, GuestSpec, Version
+from kilonova.bus.guest import Disk, GuestSpec, Role, Version, format_mark
 from kilonova.disk_images import files, qemu_img
 from kilonova.virt.driver import GuestFailed, GuestNotFound
 from kilonova.virt.libvirt.guest import domains, lifecycle, nova_definitions, tpm_encryption
@@ -24,7 +25,7 @@ from kilonova.virt.libvirt.migration.file_transfer import Origin
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.privileged import as_root
 from kilonova.virt.libvirt.storage import disk_backends, image_cache, shares
-from kilonova.virt.libvirt.storage.ceph import ownership, versions
+from kilonova.virt.libvirt.storage.ceph import cluster, ownership, versions
 from kilonova.virt.libvirt.storage.disks import require_existing
 from kilonova.virt.libvirt.storage.guest_files import BLANK_DISKS, GuestDirectory
 
@@ -41,7 +42,7 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
             earlier.delete()
         tpm.save(host, server)
         ownership.record_clients(host, host.get_directory(server), running=False)
-        host.get_directory(server).set_version(_format_version(migration, "original"))
+        host.get_directory(server).set_version(format_mark(migration, "original"))
     host.get_directory(server).packed_marker.touch()
     origin = Origin.for_guest(host, server)
     return file_transfer.encode(origin, origin)
@@ -60,12 +61,12 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
         lifecycle.remove(host, server, (), keep="pool")  # leftovers from when the guest was last on this host
     current, copy = (
         host.get_directory(server),
-        _get_inactive_directory(host, server, _format_version(migration, "copy")),
+        _get_inactive_directory(host, server, format_mark(migration, "copy")),
     )
-    if current.path.exists() and current.version != _format_version(migration, "original"):
+    if current.path.exists() and current.version != format_mark(migration, "original"):
         raise GuestFailed(reason="the destination has other disks of this server than those that are to be copied")
     copy.claim(host.name)
-    copy.set_version(_format_version(migration, "copy"))
+    copy.set_version(format_mark(migration, "copy"))
     copy.set_backend(origin.backend)
     file_transfer.fetch(host, origin, origin.names, copy.path)
     require_existing(host, guest, copy)
@@ -76,12 +77,14 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
     _make_current(host, server, copy)
     ownership.expect(host, current)
     ownership.take(host, current)
-    versions.begin_copy(host, current, _format_version(migration, "original"))
+    versions.begin_copy(host, current, format_mark(migration, "original"))
     lifecycle.define(host, guest)
 
 
 def activate(host: Hypervisor, server: str, migration: str, version: Version) -> None:
     """Make one `version` of a resized guest, the original or the copy, the active one. Raises GuestNotFound."""
+    if version == "original" and _find(host, server, migration, "kept") is not None:
+        return
     directory = _find(host, server, migration, version)
     if directory is None:
         raise GuestNotFound(server=server)
@@ -92,17 +95,31 @@ def activate(host: Hypervisor, server: str, migration: str, version: Version) ->
     versions.restore(host, current)
 
 
+def get_mark(host: Hypervisor, server: str) -> str:
+    """Return the mark of the host's active guest; empty if it has none, or if the directory is another host's."""
+    current = host.get_directory(server)
+    return (current.version or "") if current.belongs_to(host.name) else ""
+
+
+def keep_original(host: Hypervisor, server: str, migration: str) -> None:
+    """Mark the active original as kept, so that no `discard` deletes it."""
+    if get_mark(host, server) == format_mark(migration, "original"):
+        (current := host.get_directory(server)).set_version(format_mark(migration, "kept"))
+        with suppress(cluster.CephFailed):  # the copy's host may be lost; the next resize also removes them
+            versions.remove_saved(host, current, format_mark(migration, "copy"))
+
+
 def discard(host: Hypervisor, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
     """Delete one `version` of a resized guest (original or copy), and activate the other if it is on this host."""
     directory, current = _find(host, server, migration, version), host.get_directory(server)
     other_version: Version = "copy" if version == "original" else "original"
-    other = _format_version(migration, other_version)
+    other = format_mark(migration, other_version)
     if directory is not None:
         if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
             lifecycle.tear_down(host, server, disks, keep_tpm=False)
             shares.unmount_all(host, server)
         versions.discard(host, directory, other)
-        if _find(host, server, migration, other_version) is None:
+        if not (_find(host, server, migration, other_version) or _find(host, server, migration, "kept")):
             ownership.release(host, directory, delete=False)
         if version == "copy":
             tpm_encryption.delete_key(host, directory, only_new=True)
@@ -121,17 +138,13 @@ def _flatten_blank_disks(directory: GuestDirectory) -> None:
             qemu_img.flatten(path)
 
 
-def _format_version(migration: str, version: Version) -> str:
-    return f"{migration}.{version}"
-
-
 def _get_inactive_directory(host: Hypervisor, server: str, mark: str) -> GuestDirectory:
     return host.get_directory(f"{server}.{mark}")
 
 
-def _find(host: Hypervisor, server: str, migration: str, version: Version) -> GuestDirectory | None:
+def _find(host: Hypervisor, server: str, migration: str, version: Role) -> GuestDirectory | None:
     """Return the directory of a resized guest's original or copy, or None if this host does not own it."""
-    mark, current = _format_version(migration, version), host.get_directory(server)
+    mark, current = format_mark(migration, version), host.get_directory(server)
     directory = current if current.version == mark else _get_inactive_directory(host, server, mark)
     return directory if directory.path.exists() and directory.belongs_to(host.name) else None
 

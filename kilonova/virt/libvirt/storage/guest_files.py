@@ -91,7 +91,7 @@ class GuestDirectory:
 
     @property
     def version(self) -> str | None:
-        """The directory's role in the latest resize, if any: `<migration id>.original` or `<migration id>.copy`."""
+        """The directory's role in the latest resize, if any, as `bus.guest.format_mark` writes it."""
         return self._read(_VERSION)
 
     @property

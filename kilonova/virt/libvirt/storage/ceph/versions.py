@@ -61,6 +61,13 @@ def discard(host: Hypervisor, directory: GuestDirectory, other: str) -> None:
             _remove_snapshots(pool, server, f"{_PREFIX}{directory.version}")
 
 
+def remove_saved(host: Hypervisor, directory: GuestDirectory, version: str) -> None:
+    """Delete the snapshots of an inactive version."""
+    if url := directory.pool:
+        with cluster.open_pool(host, url) as pool:
+            _remove_snapshots(pool, directory.server, _PREFIX + version)
+
+
 def _read(pool: Pool, server: str) -> _Active:
     return guest_object.read(pool, server, _Active) or _Active()
 
