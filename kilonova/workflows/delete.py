@@ -42,7 +42,7 @@ from kilonova.workflows.steps.preempt import wait_for_cancelled
 class DeleteState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `delete`.
 
-    resized: the server's vm_state (resized or error) means that it may have an unconfirmed resize.
+    resized: the server's vm_state (resized, error or soft-deleted) means that it may have an unconfirmed resize.
     host: the host of the guest, if it was known at the start. Otherwise the note `host` has it.
     """
 
@@ -84,7 +84,9 @@ def delete() -> Workflow[NoParams, DeleteState]:
                 tries=10,
                 notifies=("shutdown.end",),
             ),
-            replace(DROP_ORIGINAL, at_once=lambda _api, run: None if run.state.resized else Done()),
+            replace(
+                DROP_ORIGINAL, at_once=lambda _api, run: None if run.state.resized or run.order.overrides else Done()
+            ),
         ),
         last_return="settle",
         on_done=on_done,
@@ -156,7 +158,8 @@ def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
     api.placement.delete_allocations(run.subject)
     if spec is not None and spec.group is not None:
         group_hosts.release(api.cells.api, [run.subject])
-    return Done(DeleteState(resized=server is not None and server.vm_state in (states.RESIZED, states.ERROR)))
+    may_be_resized = (states.RESIZED, states.ERROR, states.SOFT_DELETED)
+    return Done(DeleteState(resized=server is not None and server.vm_state in may_be_resized))
 
 
 def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) -> None:

@@ -34,6 +34,7 @@ MEMBER, ADMIN = Context(overwrite=False), Context(is_admin=True, overwrite=False
 OWN_WORK = {
     "create",
     "confirm-after-reset",
+    "revert-after-reset",
     "change-cell",
     "recover",
     "volume-snapshot",

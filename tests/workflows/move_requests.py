@@ -91,6 +91,13 @@ def server_reset_after_a_resize(cloud: Cloud) -> str:
     return reset(cloud, server)
 
 
+def server_reset_on_a_lost_destination(cloud: Cloud) -> str:
+    """A resized server whose new host is forced down, and that an administrator has set to ACTIVE."""
+    server = server_reset_after_a_resize(cloud)
+    force_down(cloud, get_live_servers(cloud)[server][1].host)
+    return server
+
+
 def server_in_the_wrong_cell(cloud: Cloud) -> str:
     """A server whose rows are not in the cell of its host. cell0 stands for a second cell."""
     (server,) = booted(cloud, devices=from_volume(), tags=["red"])

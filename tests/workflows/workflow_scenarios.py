@@ -346,6 +346,8 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("migrate", states.RESIZED, after=("os-stop",), start=move_requests.migrate_to_an_alternate),
     Scenario("confirm-after-reset", states.ACTIVE, prepare=move_requests.server_reset_after_a_resize,
           start=move_requests.confirm_after_reset),
+    Scenario("revert-after-reset", states.ACTIVE, prepare=move_requests.server_reset_on_a_lost_destination,
+          start=move_requests.revert, fails=_ERROR),
     Scenario(
         "change-cell", states.ACTIVE, prepare=move_requests.server_in_the_wrong_cell, start=move_requests.change_cell,
         again=True,

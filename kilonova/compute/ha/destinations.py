@@ -10,6 +10,7 @@ from kilonova.bus.calls import PlanMoves, plan_moves
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import modes, protection
 from kilonova.compute.servers import migration_setup
+from kilonova.compute.servers.storage import local_disks
 from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.errors import NoValidHost
@@ -156,8 +157,8 @@ def _build_rule(
     """Return the hosts that a server may get. The last preference is that for its protection."""
     server, database = demand.servers[member.server], api.cells.database(demand.cell)
     source, peers, none = server.host or "", None, Preference(frozenset(), avoided=True)
-    if all_modes.get(source).shared_storage and not protection.is_in_ceph(server):
-        peers = all_modes.list_storage_peers(source) if protection.has_local_disks(database, server) else None
+    if all_modes.get(source).shared_storage and not local_disks.is_in_ceph(server):
+        peers = all_modes.list_storage_peers(source) if local_disks.has_local_disks(database, server) else None
     protecting = protection.list_protecting_hosts(api.settings, database, all_modes, server, source)
     preferences = (
         Preference(frozenset(member.failed_on), avoided=True),

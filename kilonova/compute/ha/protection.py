@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -11,12 +10,13 @@ from kilonova.compute import extra_spec_rules
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.extra_spec_rules import HA, HA_PRIORITY
 from kilonova.compute.ha import modes
-from kilonova.compute.servers import actions
+from kilonova.compute.servers import actions, unconfirmed_resize
+from kilonova.compute.servers.storage.local_disks import has_local_disks, is_in_ceph
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core import states
 from kilonova.core.context import service_context
-from kilonova.core.server import DISK_POOL, BlockDevice, Server, boots_from_volume
-from kilonova.db.queries import block_devices, hosts
+from kilonova.core.server import Server
+from kilonova.db.queries import hosts
 from kilonova.sql.engine import Database
 
 DEFAULT_PRIORITY: Final = 50
@@ -65,6 +65,8 @@ def find_obstacle(api: ApiContext, cell: Database, server: Server, *, shared_sto
         return f"Its vm_state is {server.vm_state}."
     if error := actions.find_rejection(api, ACTION, replace(server, task_state=None), service_context(overwrite=False)):
         return error.text
+    if not shared_storage and unconfirmed_resize.must_be_reverted(api, cell, server):
+        return unconfirmed_resize.RevertRequired(server=server.uuid).text
     if not (shared_storage or is_in_ceph(server)) and needs_its_files(api.settings, cell, server):
         return f"Its disks are local to the host. With {HA}=rebuild it would get new ones, without its data."
     return None
@@ -73,16 +75,6 @@ def find_obstacle(api: ApiContext, cell: Database, server: Server, *, shared_sto
 def needs_its_files(settings: ComputeSettings, cell: Database, server: Server) -> bool:
     """Return whether the server may only be recovered on a host that reaches its root or ephemeral disks."""
     return get_protection(settings, server).recovery != "rebuild" and has_local_disks(cell, server)
-
-
-def has_local_disks(cell: Database, server: Server) -> bool:
-    """Return whether a server has a root or ephemeral disk that is no volume."""
-    return bool(server.ephemeral_gb) or _has_local_data(block_devices.list_for_server(cell, server.uuid))
-
-
-def is_in_ceph(server: Server) -> bool:
-    """Return whether a server's local disks are in Ceph."""
-    return str(server.system_metadata.get(DISK_POOL, "")).startswith("rbd")
 
 
 def list_protecting_hosts(
@@ -118,13 +110,6 @@ def list_unprotecting_hosts(api: ApiContext, cell: str, server: Server) -> set[s
         return set()
     with api.cells.api.read() as connection:
         return {host for host, _ in hosts.list_mappings(connection)} - protecting
-
-
-def _has_local_data(devices: Iterable[BlockDevice]) -> bool:
-    used = [device for device in devices if not device.no_device]
-    return not boots_from_volume(used) or any(
-        device.destination_type == "local" and device.guest_format != "swap" for device in used
-    )
 
 
 def get_requested_power(server: Server) -> bool | None:

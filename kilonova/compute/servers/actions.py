@@ -12,7 +12,7 @@ from typing import Final
 from kilonova.bus import agent_features
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import set_aside
+from kilonova.compute.servers import set_aside, unconfirmed_resize
 from kilonova.compute.servers.guest_features import (
     ACCELERATOR_PORTS,
     ACCELERATORS,
@@ -193,6 +193,8 @@ ACTIONS: Final[tuple[Action, ...]] = (
            workflow="confirm_resize", event="compute_confirm_resize", notification="resize_confirm"),
     Action("revertResize", "revertResize", (s.RESIZED,), task_state="resize_reverting",
            workflow="revert_resize", event="compute_revert_resize", notification="resize_revert", starts=True),
+    Action("revert-after-reset", "revertResize", (*_STABLE, s.ERROR), task_state="resize_reverting",
+           workflow="revert_resize", event="compute_revert_resize", notification="resize_revert", starts=True),
     Action("change-cell", "", lock=False, host=True, task_state="resize_finish", workflow="change_cell"),
     Action("evacuate", "evacuate", (s.ACTIVE, s.STOPPED, s.ERROR), ANY, refuses=(SHARES, ACCELERATOR_PORTS, VTPM),
            lock=False, host=True, task_state="rebuilding",
@@ -274,7 +276,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
     """Raise an error unless the server action `row` is allowed on the server now.
 
     Raises, in the Compute API's order of precedence: NotOwned, ServerSetAside, FeatureUnsupported, ServerLocked,
-    ServerHasNoHost, HostDown, WrongState, NeverActive, AgentTooOld.
+    ServerHasNoHost, HostDown, RevertRequired, WrongState, NeverActive, AgentTooOld.
     """
     if server.owner:
         raise NotOwned(subject=f"Instance {server.uuid}")
@@ -290,6 +292,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
     agent = hosts.get_agent_uncached(api, server.host) if needs_agent and server.host else None
     if row.host_up and server.host and not (agent is not None and agent.up):
         raise HostDown(server=server.uuid)
+    unconfirmed_resize.check(api, row.name, server)
     if row.vm_states != ANY and server.vm_state not in row.vm_states:
         raise WrongState(action=row.action, server=server.uuid, what="vm_state", value=server.vm_state)
     if row.tasks != ANY and server.task_state is not None and server.task_state not in row.tasks:

@@ -38,7 +38,10 @@ class ResizeUnconfirmed(Conflict):
     """The server cannot be migrated: a reset of its state has left its last resize unconfirmed."""
 
     code = "resize_unconfirmed"
-    message = "Instance {server} has an unconfirmed resize. That is confirmed within two minutes once it is ACTIVE."
+    message = (
+        "Instance {server} has an unconfirmed resize. That is confirmed within two minutes once it is ACTIVE and its"
+        " host reports a running guest. If that host or that guest is lost, revert the resize."
+    )
 
 
 class Move(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -9,12 +9,11 @@ from typing import Final
 
 import msgspec
 
-from kilonova.bus.calls import ListGuests, list_guests
 from kilonova.compute import flavors, hosts, images, quotas, way_back
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.crash_safe_call import begin_call
-from kilonova.compute.servers import actions, flavor_image_validation, migration_setup
+from kilonova.compute.servers import actions, flavor_image_validation, migration_setup, unconfirmed_resize
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.key_access import has_tpm
@@ -23,7 +22,7 @@ from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.quota_refund import refund
 from kilonova.core import ids, states
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict, Invalid, Unavailable
+from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, migrations, servers
@@ -177,12 +176,18 @@ def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None,
     return move.migration
 
 
-def confirm(api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize") -> None:
-    """Start confirming a resize, which deletes the original guest.
+def confirm(
+    api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize", *, if_healthy: bool = False
+) -> None:
+    """Start confirming a resize, which deletes the original guest, if the server's host says that it has the copy.
 
-    Raises NotResized, SourceHostDown, and the errors of `start_action`.
+    if_healthy: the copy must also work, as is required of a confirmation that no user has asked for.
+    Raises NotResized, SourceHostDown, DestinationDown, CopyMissing, and the errors of `start_action`.
     """
     migration = _get_unconfirmed_migration(api, ctx, found, action)
+    copy = unconfirmed_resize.require_copy(api, found.server, migration)
+    if if_healthy:
+        _check_power_state(found.server, migration, copy.power_state)
 
     def decide(connection: Connection) -> NoParams:
         _claim_migration(connection, migration, action, "confirming")
@@ -195,50 +200,62 @@ def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action
     """Confirm a resize automatically, if the server's host says that the new guest works.
 
     It must run, unless the server was stopped before the resize, or has been paused or suspended since a reset of its
-    state. Raises HostDown, NotResized, or WrongState.
+    state. Raises the errors of `confirm`.
     """
-    server, cell = require_cell(found)
-    power_state = _ask_power_state(api, server)
-    with api.cells.database(cell).read() as connection:
-        migration = migrations.find_unconfirmed(connection, server.uuid)
-    stopped = migration is not None and msgspec.convert(migration.revert, Move).stopped
+    confirm(api, ctx, found, action, if_healthy=True)
+
+
+def _check_power_state(server: Server, migration: Migration, power_state: int) -> None:
+    stopped = msgspec.convert(migration.revert, Move).stopped
     expected = states.SHUTDOWN if stopped else _POWER_STATES_OF_USERS.get(server.vm_state)
-    if migration is not None and power_state not in (states.RUNNING, expected):
+    if power_state not in (states.RUNNING, expected):
         name = states.POWER_NAMES[power_state].lower()
         raise actions.WrongState(action="confirmResize", server=server.uuid, what="power state", value=name)
-    confirm(api, ctx, found, action)
-
-
-def _ask_power_state(api: ApiContext, server: Server) -> int:
-    """Return the power state of a server's guest according to its agent, because the stored one may be stale."""
-    agent = hosts.get_agent_uncached(api, server.host or "")
-    if agent is None or not agent.up:
-        raise actions.HostDown(server=server.uuid)
-    try:
-        guests = api.bus.call(list_guests, ListGuests((server.host or "",)), to=agent.agent).guests
-    except Unavailable as error:
-        raise actions.HostDown(server=server.uuid) from error
-    return next((guest.power_state for guest in guests if guest.server == server.uuid), states.NOSTATE)
 
 
 def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:
-    """Start reverting a resize. Raises NotResized, SourceHostDown, quota errors and those of `start_action`."""
-    migration = _get_unconfirmed_migration(api, ctx, found, "revertResize")
+    """Start reverting a resize. After a reset of the server's state, that is possible only if the copy is lost.
+
+    Raises NotResized, SourceHostDown, DestinationDown, quota errors and those of `start_action`.
+    """
+    server, action = found.server, "revert-after-reset" if _has_lost_copy(api, found) else "revertResize"
+    migration = _get_unconfirmed_migration(api, ctx, found, action)
+    agent = hosts.get_agent_uncached(api, server.host or "")
+    if agent is not None and not (agent.alive or agent.forced_down):
+        raise unconfirmed_resize.DestinationDown(server=server.uuid)
     move = msgspec.convert(migration.revert, Move)
     assert move.destination is not None
     move = msgspec.structs.replace(move, flavor=(flavor := move.destination.flavor))
 
     def decide(connection: Connection) -> Move:
-        _claim_migration(connection, migration, "revertResize", "reverting")
+        _claim_migration(connection, migration, action, "reverting")
         return move
 
     def roll_back(connection: Connection) -> None:
         migrations.update(connection, migration.uuid, {"status": "finished"})
 
-    call = begin_call(api, ctx, found, "revertResize", decide)
+    call = begin_call(api, ctx, found, action, decide)
     with call.guard(refused=roll_back):
         _charge_quota(api, found.server, flavor)
     call.proceed(move, remove=lambda: refund(call))
+
+
+def _has_lost_copy(api: ApiContext, found: FoundServer) -> bool:
+    """Return whether a server was reset after a resize, and has lost the copy. Raises DestinationDown."""
+    server, cell = require_cell(found)
+    if server.vm_state == states.RESIZED:
+        return False
+    with api.cells.database(cell).read() as connection:
+        migration = migrations.find_unconfirmed(connection, server.uuid)
+    if migration is None:
+        return False
+    if unconfirmed_resize.is_lost(hosts.get_agent_uncached(api, server.host or "")):
+        return True
+    try:
+        unconfirmed_resize.require_copy(api, server, migration)
+    except unconfirmed_resize.CopyMissing:
+        return True
+    return False
 
 
 def _get_unconfirmed_migration(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> Migration:

@@ -67,7 +67,7 @@ def _check_migration(
         text = f"{subject} is {migration.status} without a workflow; it waits for a confirmation again"
         yield Finding(key, text, partial(_set_status, cell, migration, "finished"))
     elif server.vm_state not in (states.RESIZED, states.ERROR):
-        text = f"{subject} cannot be reverted any more; it is confirmed"
+        text = f"{subject} no longer waits for its user; it is confirmed if its copy works"
         yield Finding(key, text, partial(_confirm, api, cell, migration, "confirm-after-reset"), 0, routine=True)
     elif server.vm_state == states.RESIZED and 0 < window <= clock.age(migration.updated_at or migration.created_at):
         text = f"{subject} has waited for {window} seconds; it is confirmed"

@@ -78,6 +78,7 @@ _LIVE = _COLUMNS.where(
 _OF_SERVER = _COLUMNS.where(_M.instance_uuid == sa.bindparam("b_server"))
 _UNCONFIRMED = _OF_SERVER.where(_M.status.in_(UNCONFIRMED))
 _CONFIRMABLE = _OF_SERVER.where(_M.status.in_(("confirmed", *UNCONFIRMED)))
+_RESIZES = _OF_SERVER.where(_M.migration_type.in_(("resize", "migration"))).order_by(_M.id.desc()).limit(1)
 _WITH_REMAINS = _OF_SERVER.where(_M.status.in_(("done", *UNCONFIRMED)))
 _UNFINISHED = _COLUMNS.where(_M.status.in_(("done", *UNDER_WAY))).order_by(_M.id)
 _EVACUATED = (
@@ -114,6 +115,22 @@ def find_unconfirmed(connection: Connection, server: str) -> Migration | None:
     """Return the resize or cold migration of a server that is neither confirmed nor reverted yet."""
     row = connection.execute(_UNCONFIRMED, {"b_server": server}).first()
     return None if row is None else Migration(*row)
+
+
+def find_last_resize(connection: Connection, server: str) -> Migration | None:
+    """Return a server's latest resize or cold migration, in any status."""
+    row = connection.execute(_RESIZES, {"b_server": server}).first()
+    return None if row is None else Migration(*row)
+
+
+def find_revertible(connection: Connection, server: str, host: str) -> Migration | None:
+    """Return the resize or cold migration that has taken a server to `host`, and has left its original on another.
+
+    Its workflow may still be starting the copy.
+    """
+    row = find_last_resize(connection, server)
+    is_open = row is not None and row.status in ("post-migrating", "finished", "reverting")
+    return row if row is not None and is_open and row.source_compute != host else None
 
 
 def get_last_resize_source(connection: Connection, server: str) -> str | None:

@@ -16,6 +16,7 @@ from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_
 from kilonova.compute import hosts
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import unconfirmed_resize
 from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.core import json, states
 from kilonova.core.errors import KilonovaError
@@ -87,10 +88,17 @@ def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> Sp
     if get_source(run).host is None:  # an unshelve
         guest = msgspec.structs.replace(guest, replaces_disks=True, temporary_image=bool(run.params.root_image))
     shared = run.params.on_shared_storage
+    if run.name == "evacuate" and not shared and _has_original(api, run):
+        shared = True  # empty disks must not take the place of those that a revert would bring back
     if shared:  # also a driver that cannot detect shared storage must not recreate the root disk
         guest = msgspec.structs.replace(guest, existing=True)
     limits, providers = get_selection(run).limits, get_device_providers(run, guest)
     return Spawn(ticket, guest, True, limits, providers, replace=True, on_shared_storage=shared)
+
+
+def _has_original(api: ApiContext, run: MoveRun) -> bool:
+    database = api.cells.database(run.database)
+    return unconfirmed_resize.must_be_reverted(api, database, get_server(api, run), unless_shared=False)
 
 
 def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Destroy:
@@ -98,7 +106,8 @@ def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: CommandId) ->
 
 
 def _build_power_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Power:
-    return Power(ticket, "shutdown", timeout=0) if run.params.stopped else Power(ticket, "running")
+    request = Power(ticket, "shutdown", timeout=0) if run.params.stopped else Power(ticket, "running")
+    return msgspec.structs.replace(request, reverted=run.params.migration) if run.name == "revert_resize" else request
 
 
 def _get_device_profile(run: MoveRun) -> str | None:

@@ -28,20 +28,23 @@ from kilonova.bus.guest_commands import (
 )
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import migration_setup, unconfirmed_resize
 from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.migration_setup import ChangeCell, Move
 from kilonova.compute.servers.resize import check_disks as check_flavor_disks
-from kilonova.core import clock, states
+from kilonova.core import clock, ids, states
 from kilonova.core.pci.requests import from_json
 from kilonova.core.server_location import Location
-from kilonova.db.queries import build_requests, servers
+from kilonova.db.queries import build_requests, migrations, servers
 from kilonova.sql.connection import Connection
+from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
     CommandFailed,
     Done,
     Failure,
     Outcome,
+    Parked,
     Step,
     Workflow,
     Write,
@@ -62,11 +65,13 @@ from kilonova.workflows.moves.state import (
     get_source_host,
     update_migration,
 )
-from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_lease_lost, sync_volumes
 from kilonova.workflows.steps import agent_commands, guest_shares, guest_spec
 from kilonova.workflows.steps.guest_spec import get_server
 
 _COPY_TIMEOUT_S = 24 * 3600.0  # large disks take hours, and an agent that is down is noticed within minutes
+_POLL_INTERVAL_S = 5.0  # a host that has just died looks alive until its last heartbeat is old enough
+_HOST_LOST, _DETACHED = "copy_host_lost", "copy_detached"  # notes
 
 
 @declare
@@ -129,9 +134,9 @@ def revert_resize() -> Workflow[Move, MoveState]:
         SETTLE,
         Step(
             "stop",
-            agent_commands.build_command_step(guest_power, _build_stop_request, get_source_host, agent_commands.fail),
-            partial(restart_source, "copy"),
-            why="The copy must be off before the original gets the volumes. The undo starts it again if it ran.",
+            stop_copy,
+            restart_copy,
+            why="The copy, or its host, must be off before the original gets the volumes. The undo starts it again.",
         ),
         replace(CONNECT, event="compute_finish_revert_resize", event_host=get_destination_host),
         Step(
@@ -143,13 +148,11 @@ def revert_resize() -> Workflow[Move, MoveState]:
             why="The original starts paused. If its host has lost it, the server keeps the copy.",
         ),
         PLUG,
-        SWITCH,
-        RUN,
+        replace(SWITCH, do=switch_back, at_once=switch_back),
+        replace(RUN, do=run_original, tries=10),
         Step(
             "discard",
-            agent_commands.build_command_step(
-                guest_discard, _build_discard_old_request, get_source_host, agent_commands.leave_guest
-            ),
+            discard_copy,
             NOTHING,
             why="The copy is deleted only when the original has started.",
         ),
@@ -181,6 +184,10 @@ def _build_stop_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Po
     return Power(
         ticket, "shutdown", shares=shares, disks=tuple(disk for disk in run.state.source_disks if disk.volume_id)
     )
+
+
+def _build_stop_copy_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> Power:
+    return msgspec.structs.replace(_build_stop_request(api, run, ticket), if_there=True)
 
 
 def _build_migrate_disk_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> MigrateDiskAndPowerOff:
@@ -237,6 +244,64 @@ def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[M
         )
     except CommandFailed:
         return Done(write=set_error)
+
+
+_STOP_COPY = agent_commands.build_command_step(
+    guest_power, _build_stop_copy_request, get_source_host, agent_commands.fail
+)
+_STOP_COPY_IF_ALIVE = command(guest_power, build=_build_stop_copy_request, host=get_source_host)
+_DISCARD_COPY = agent_commands.build_command_step(
+    guest_discard, _build_discard_old_request, get_source_host, agent_commands.leave_guest
+)
+
+
+def stop_copy(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+    """Power the copy off. A host that is forced down counts as off, once its agent has stopped its heartbeats."""
+    agent = hosts.get_agent_uncached(api, get_source_host(run) or "")
+    if not unconfirmed_resize.is_lost(agent):
+        return _STOP_COPY(api, run)
+    if agent is None or not agent.alive:
+        run.note(_HOST_LOST, True)
+        return None
+    outcome = _STOP_COPY_IF_ALIVE(api, run)
+    return Parked(outcome.waits, _POLL_INTERVAL_S) if isinstance(outcome, Parked) else outcome
+
+
+def restart_copy(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+    """Undo `stop_copy`. A lost host gets no command, which it could still run after a later revert."""
+    return None if _HOST_LOST in run.notes else restart_source("copy", api, run)
+
+
+def switch_back(api: ApiContext, run: MoveRun) -> Done[MoveState]:
+    """Give the server its original host. If the copy's host is lost, record the server as evacuated from it.
+
+    That host then starts no guest of the server when it returns, and gets no such guest until it has deleted the copy.
+    """
+    switch = finish_on_destination.switch(api, run)
+    if _HOST_LOST not in run.notes:
+        return switch
+    server, move = get_server(api, run), Move(ids.new_uuid(), get_destination_host(run))
+
+    def write(connection: Connection) -> None:
+        assert switch.write is not None
+        switch.write(connection)
+        migration_setup.add_record(connection, run.ctx, server, move, "evacuation", "done")
+        migrations.update(connection, move.migration, {"dest_node": get_destination(run).node})
+
+    return Done(write=write)
+
+
+def run_original(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+    """Let the original run. A lost host may only be cut off and still write, so it loses the volumes first."""
+    if _HOST_LOST in run.notes and _DETACHED not in run.notes:
+        sync_volumes(api, run)
+        run.note(_DETACHED, True)
+    return RUN.do(api, run)
+
+
+def discard_copy(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+    """Delete the copy, unless its host is lost."""
+    return None if _HOST_LOST in run.notes else _DISCARD_COPY(api, run)
 
 
 def release_copy(api: ApiContext, run: MoveRun) -> None:

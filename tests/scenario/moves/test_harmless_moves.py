@@ -4,8 +4,9 @@ import json
 
 import pytest
 
+from kilonova.bus.calls import Guest
 from kilonova.compute.ha.destinations import PRECEDENCE_S
-from kilonova.compute.servers import resize
+from kilonova.compute.servers import unconfirmed_resize
 from kilonova.conductor.ha.monitor import HostMonitor
 from kilonova.core import states
 from kilonova.lab.faults.fencing import LabFencing
@@ -409,7 +410,7 @@ def test_a_drain_avoids_a_host_that_has_harmed_a_server(here, command):
 
 def test_a_drain_ends_when_moves_to_two_hosts_have_left_guests_crashed(here, command, monkeypatch):
     add(here, ONE, 3, stopped=True)
-    monkeypatch.setattr(resize, "_ask_power_state", lambda _api, _server: states.CRASHED)
+    monkeypatch.setattr(unconfirmed_resize, "ask", lambda _api, host, server: Guest(server, host, states.CRASHED))
     monkeypatch.setattr(batch_steps, "BUSY_TIMEOUT_S", 3)
     assert command("host", "drain", ONE, "--parallel=1")[0] == 1
     *harmed, last = here.admin.get(f"/hosts/{ONE}/batch", service=SERVICE)["batch"]["servers"]

@@ -17,7 +17,7 @@ from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.live_migration_settings import OTHER
 from tests.workflows.recovery_scenarios import REBUILD, get_progress, recover, repeat
-from tests.workflows.scenarios import add_accelerators, request_action, rescue
+from tests.workflows.scenarios import add_accelerators, from_volume, request_action, rescue
 
 pytestmark = pytest.mark.slow(sample=15)
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
@@ -103,8 +103,8 @@ def test_a_server_is_not_rebuilt_empty_if_the_storage_is_wrongly_declared_as_sha
         assert migrations.list_hosts_to_clean(connection, server) == [], "its disks stay on the host"
 
 
-def test_a_server_that_awaits_the_confirmation_of_its_resize_is_recovered_and_confirmed(cloud):
-    (server,) = on_host(cloud, host=OTHER, networks="none", metadata=REBUILD)
+def resized_to_the_host(cloud, **options):
+    (server,) = on_host(cloud, host=OTHER, networks="none", metadata=REBUILD, **options)
     for host in cloud.driver.hosts()[2:]:
         move_requests.force_down(cloud, host)
     move_requests.migrate(cloud, server)
@@ -112,6 +112,22 @@ def test_a_server_that_awaits_the_confirmation_of_its_resize_is_recovered_and_co
     for host in cloud.driver.hosts()[2:]:
         move_requests.force_down(cloud, host, down=False)
     assert describe(cloud, [server]) == [("resized", False)]
+    return server
+
+
+def test_a_recovery_does_not_replace_the_original_disks_of_a_resize_with_empty_ones(cloud):
+    server = resized_to_the_host(cloud)
+    recover(cloud)
+    cloud.run()
+    (member,) = get_progress(cloud).servers
+    assert (member.status, "revert the resize" in member.reason) == ("stays", True), member
+    assert move_requests.after(cloud, server, move_requests.revert).host == OTHER
+
+
+def test_a_server_on_a_volume_that_awaits_the_confirmation_of_its_resize_is_recovered_and_confirmed(cloud):
+    image = cloud.images.list_images(visibility="public")[0]["id"]
+    root = from_volume()[0] | {"source_type": "image", "uuid": image, "boot_index": 0}
+    server = resized_to_the_host(cloud, devices=[root])
     recover(cloud)
     cloud.run()
     assert (get_progress(cloud).recovery.status, describe(cloud, [server])) == ("done", [("active", True)])
