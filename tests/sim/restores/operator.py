@@ -6,7 +6,7 @@ from functools import partial
 from kilonova.bus import calls
 from kilonova.compute import services as compute_services
 from kilonova.compute.servers import lock_and_reset
-from kilonova.compute.servers.actions import ROWS
+from kilonova.compute.servers.actions import ROWS, WrongState
 from kilonova.core import states
 from kilonova.core.context import service_context
 from kilonova.core.errors import KilonovaError
@@ -57,8 +57,12 @@ class Operator:
             self.acted_at = self._cloud.runner.seconds
 
     def _send(self, name, subject, function, takes=()):
-        if self._is_due((name, subject)) and not self._users.send(name, subject, function, takes, "operator"):
+        """Send a request, unless it was just tried. Return the error of its response, if any."""
+        if not self._is_due((name, subject)):
+            return None
+        if (error := self._users.send(name, subject, function, takes, "operator")) is None:
             self._note((name, subject))
+        return error
 
     def _handle_hosts(self):
         cloud = self._cloud
@@ -84,13 +88,11 @@ class Operator:
             return
         if server.vm_state == states.RESIZED:
             self._send("revertResize", uuid, partial(move_requests.revert, cloud, uuid), {POWER, NEWER_DISK})
-        elif server.task_state is not None:
-            return  # its workflow ends, now that the host is forced down
-        elif server.vm_state in ROWS["evacuate"].vm_states:
-            # It gives up the disks on hosts that are down, and no others.
-            is_given_up = any(place in forced_down for place in self._rules.list_holders(uuid) or [host])
-            self._send("evacuate", uuid, partial(move_requests.evacuate, cloud, uuid), [DISK] * is_given_up)
-        elif host in cloud.lost:
+            return
+        # It gives up the disks on hosts that are down, and no others.
+        is_given_up = any(place in forced_down for place in self._rules.list_holders(uuid) or [host])
+        error = self._send("evacuate", uuid, partial(move_requests.evacuate, cloud, uuid), [DISK] * is_given_up)
+        if isinstance(error, WrongState) and server.vm_state not in ROWS["evacuate"].vm_states and host in cloud.lost:
             self._send("reset to error", uuid, partial(_reset_to_error, cloud, uuid))
 
     def _adopt_guests(self):

@@ -18,6 +18,8 @@ DATABASES = {
 }
 """What can be restored alone, in the order in which the manual dumps it."""
 _OWN = ("api", "cells", "placement")
+_MOVES = ("live", "resize", "migrate", "confirmResize", "revertResize", "shelve", "unshelve")
+_STARTS = ("reboot-hard", "os-start", "confirmResize", "revertResize", "unshelve", "rebuild", "attach-volume")
 _DELAYS = (0, 0, 0, 0, 0, 0, 2, 2, 10, 35, 35, 80, 220)
 
 
@@ -46,7 +48,8 @@ class HostFailure:
 class Plan:
     """The scenario of one seed.
 
-    pauses: the seconds after each request; None waits for its end. dump_gap: seconds between the dumps of databases.
+    pauses: the seconds after each request; None waits for its end. preferred: the likely names of each request.
+    dump_gap: seconds between the dumps of databases. age: seconds that pass at once between backup and restore.
     restore: when the processes are stopped for it. None if they keep running, and `lag` seconds of commits are lost.
     returns: after how many seconds each stopped process starts again. patience: seconds until an operator acts.
     """
@@ -57,8 +60,10 @@ class Plan:
     slow_commands: float
     shelved_offload_time: int
     pauses: tuple
+    preferred: tuple
     backup: Moment
     dump_gap: float
+    age: float
     restore: Moment | None
     lag: float
     databases: tuple
@@ -79,20 +84,29 @@ def build_plan(seed):
     returns = {name: chance.choice(_DELAYS[:-1]) if chance.random() < 0.3 else 0 for name in ("api", "scheduler")}
     returns |= {name: chance.choice(_DELAYS) if chance.random() < 0.4 else 0 for name in conductors}
     returns |= {host: chance.choice(_DELAYS) if together is None else together for host in agents}
+    failures = tuple(_choose_failure(chance, count) for _ in range(chance.choice((0, 0, 1, 1, 1, 2, 3))))
+    preferred = [chance.choice(((), _STARTS if number > restore else _MOVES)) for number in range(count)]
+    preferred[backup] = chance.choice(((), _MOVES, _MOVES, ("create",)))
+    for failure in failures:
+        preferred[failure.moment.request] = chance.choice((preferred[failure.moment.request], _MOVES))
+    pauses = [chance.choice((None,) * 8 + (0.05, 2.0, 25.0)) for _ in range(restore)]
+    pauses += [chance.choice((None, None, None, 2.0, 25.0, 100.0)) for _ in range(restore, count)]
     return Plan(
         seed,
         conductors,
         restless=chance.choice((0.1, 0.3, 0.7)),
         slow_commands=chance.choice((0.0, 0.0, 0.3)),
         shelved_offload_time=chance.choice((0, 0, -1)),
-        pauses=tuple(chance.choice((None,) * 8 + (0.05, 2.0, 25.0)) for _ in range(count)),
+        pauses=tuple(pauses),
+        preferred=tuple(preferred),
         backup=_choose_moment(chance, backup, at_rest=0.0 if is_failover else 0.4),
         dump_gap=0.0 if is_failover else chance.choice((0.0, 0.0, 0.0, 0.03)),
+        age=chance.choice((0, 0, 3600, 10**6)),
         restore=None if is_failover else _choose_moment(chance, restore, at_rest=0.6),
         lag=chance.choice((0.01, 0.1, 1.0, 2.0)),
         databases=_choose_databases(chance, is_failover),
         returns={} if is_failover else {name: delay * chance.uniform(1, 1.2) for name, delay in returns.items()},
-        failures=tuple(_choose_failure(chance, count) for _ in range(chance.choice((0, 0, 0, 1, 1, 2)))),
+        failures=failures,
         patience=chance.choice((5, 20, 70)),
     )
 

@@ -91,15 +91,26 @@ class Director:
             self._runner.sleep(1)
         events = [(plan.backup, self._back_up), (plan.restore, self._stop_for_restore)]
         events += [(failure.moment, partial(self._fail, failure)) for failure in plan.failures]
+        if plan.restore is not None and number == plan.restore.request:
+            self._let_backup_age()
         self._armed = [
             (moment.kind, self._runner.counts[moment.kind] + moment.number, event)
             for moment, event in events
             if moment is not None and moment.request == number
         ]
-        self._users.send_any()
+        self._users.send_any(plan.preferred[number])
         self._pause(seconds)
         while self._armed:
             self._armed.pop(0)[2]()
+
+    def _let_backup_age(self):
+        """Advance the clock, if all is quiet, so that the deadlines in the backup pass."""
+        cloud, runner = self._cloud, self._runner
+        is_quiet = all(thread.is_over for thread in self._threads) and not services.list_busy_servers(cloud)
+        if self._plan.age and is_quiet:
+            self._story.tell(f"{self._plan.age} s pass")
+            runner.seconds += self._plan.age
+            runner.sleep(2)
 
     def _pause(self, seconds):
         """Wait for some seconds, or else until the latest server is idle and its guest has written."""

@@ -81,15 +81,20 @@ class Users:
         self._intents.answer(intent, is_refused=error is not None and not isinstance(error, Unavailable))
         return error
 
-    def send_any(self):
-        """Send a request, mostly for the same server as before, and mostly one that its record allows."""
+    def send_any(self, preferred):
+        """Send a request, mostly for the same server as before, and mostly one that its record allows.
+
+        preferred: the names to choose from, if the record allows any.
+        """
         chance, records = self._chance, {uuid: one for uuid, (_, one) in get_live_servers(self._cloud).items()}
         known = [uuid for uuid in self._servers if uuid in records]
-        if not known or (len(self._servers) < _MOST_SERVERS and chance.random() < 0.2):
+        is_new = "create" in preferred or chance.random() < 0.15
+        if not known or (is_new and len(self._servers) < _MOST_SERVERS):
             return self.create()
         self.latest = self.latest if self.latest in known and chance.random() < 0.75 else chance.choice(known)
         server = records[self.latest]
         names = [name for name in REQUESTS if _suits(name, server) or chance.random() < 0.03]
+        names = [name for name in names if name in preferred] or names
         (name,) = chance.choices(names, [REQUESTS[name][0] for name in names])
         _, function, takes = REQUESTS[name]
         arguments = self._choose_arguments(name, server)
