@@ -42,7 +42,7 @@ from kilonova.workflows.steps.preempt import wait_for_cancelled
 class DeleteState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `delete`.
 
-    resized: the server's vm_state (resized, error or soft-deleted) means that it may have an unconfirmed resize.
+    resized: the server's vm_state (resized or error) means that it may have an unconfirmed resize.
     host: the host of the guest, if it was known at the start. Otherwise the note `host` has it.
     """
 
@@ -158,8 +158,7 @@ def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
     api.placement.delete_allocations(run.subject)
     if spec is not None and spec.group is not None:
         group_hosts.release(api.cells.api, [run.subject])
-    may_be_resized = (states.RESIZED, states.ERROR, states.SOFT_DELETED)
-    return Done(DeleteState(resized=server is not None and server.vm_state in may_be_resized))
+    return Done(DeleteState(resized=server is not None and server.vm_state in (states.RESIZED, states.ERROR)))
 
 
 def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) -> None:

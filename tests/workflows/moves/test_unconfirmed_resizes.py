@@ -181,7 +181,8 @@ def test_a_soft_deletion_keeps_the_original_if_the_copy_is_missing(cloud):
     soft_delete(cloud, now.uuid)
     cloud.run()
     assert (get_server(cloud, now.uuid).vm_state, guests(cloud)) == (states.SOFT_DELETED, {(now.uuid, before.host)})
-    delete_last_server(cloud, now.uuid)
+    reconcile(cloud)
+    assert guests(cloud) == {(now.uuid, before.host)}
 
 
 def reverted_since_the_backup(cloud, *, on_one_host):
