@@ -20,6 +20,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, help="one seed")
     parser.add_argument("--seeds", type=int, default=100, help="so many seeds, from --first on")
     parser.add_argument("--first", type=int, default=0)
+    parser.add_argument("--only", type=int, nargs="+", metavar="SEED", help="these seeds")
     parser.add_argument("--trace", action="store_true", help="print who went on at each point")
     parser.add_argument("--lost-answers", type=float, default=0.0, help="share of HTTP answers that get lost")
     parser.add_argument("--log", action="store_true", help="print the log")
@@ -39,6 +40,7 @@ def main() -> int:
     assert restores.DEADLINE_S
     threading_primitives.install()
     seeds = [asked.seed] if asked.seed is not None else range(asked.first, asked.first + asked.seeds)
+    seeds = asked.only or seeds
     if asked.known_faults:
         return _find_known(seeds, asked)
     failed = sum(not (_run_restore if asked.restores else _run)(seed, asked) for seed in seeds)

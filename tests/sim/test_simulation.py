@@ -12,10 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, inject_bug
+from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, RESTORE_FAULTS, inject_bug
 from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
 pytestmark = pytest.mark.integration
+RESTORE_SEEDS = []
+"""The seeds of `--restores` that have found a fault."""
 
 
 def run(*options: object) -> str:
@@ -75,7 +77,7 @@ def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() 
     assert story in after_others
 
 
-@pytest.mark.parametrize("name", [*FAULTS, *HOST_FAILURE_FAULTS])
+@pytest.mark.parametrize("name", [*FAULTS, *HOST_FAILURE_FAULTS, *RESTORE_FAULTS])
 def test_each_known_fault_patches_a_name_that_exists(name):
     with inject_bug(name):  # raises AttributeError after a refactoring that only the last tier would notice
         pass
@@ -95,3 +97,24 @@ def test_no_server_runs_twice_when_hosts_fail():
 @pytest.mark.full
 def test_the_simulation_of_host_failures_finds_each_known_fault_that_is_put_in():
     assert "no seed finds it" not in run("--host-failures", "--known-faults", "--seeds", 200)
+
+
+def test_no_restore_harms_a_guest():
+    """`make restores` runs 1,000 seeds."""
+    assert "0 of 3 seeds failed" in run("--restores", "--seeds", 3)
+
+
+def test_the_faults_that_restores_have_found_stay_fixed():
+    if RESTORE_SEEDS:
+        assert f"0 of {len(RESTORE_SEEDS)} seeds failed" in run("--restores", "--only", *RESTORE_SEEDS)
+
+
+def test_a_seed_of_restores_tells_the_same_story_after_other_seeds():
+    story = run("--restores", "--seed", 2, "--trace").removesuffix("0 of 1 seeds failed\n")
+    assert "RESTORE" in story
+    assert story in run("--restores", "--only", 1, 2, "--trace")
+
+
+@pytest.mark.full
+def test_each_rule_of_restores_fails_with_a_bug_that_breaks_it():
+    assert "no seed finds it" not in run("--restores", "--known-faults", "--seeds", 100)
