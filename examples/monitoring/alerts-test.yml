@@ -110,6 +110,24 @@ tests:
             exp_annotations: {summary: "The hypervisor or the storage of hosts in cell1 hangs or is full. `kilonova status` lists them."}
   - interval: 1m
     input_series:
+      - {series: 'kilonova_crashed_servers{cell="cell1", instance="a"}', values: 0 1x9}
+      - {series: 'kilonova_crashed_servers{cell="restarted", instance="b"}', values: 0 1 0x9}
+      - {series: 'kilonova_recently_crashed_servers{cell="restarted", instance="b"}', values: 0 1x9}
+    alert_rule_test:
+      - {alertname: KilonovaServersCrashed, eval_time: 2m}
+      - alertname: KilonovaServersCrashed
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, cell: cell1}
+            exp_annotations: {summary: "Servers in cell1 are off because their guests have crashed. `kilonova status` lists them."}
+      - {alertname: KilonovaGuestsCrash, eval_time: 0m}
+      - alertname: KilonovaGuestsCrash
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, cell: restarted}
+            exp_annotations: {summary: "Guests in restarted have crashed within the last hour. The conductor's log names them."}
+  - interval: 1m
+    input_series:
       - {series: 'kilonova_services{cell="cell1", binary="nova-scheduler", state="down"}', values: 0 1x9}
       - {series: 'kilonova_services{cell="cell1", binary="nova-conductor", state="up"}', values: 2x9}
     alert_rule_test:

@@ -63,6 +63,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The hypervisor or the storage of hosts in {{ $labels.cell }} hangs or is full. `kilonova status` lists them."
+      - alert: KilonovaServersCrashed
+        expr: max by (cell) (kilonova_crashed_servers) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Servers in {{ $labels.cell }} are off because their guests have crashed. `kilonova status` lists them."
+      - alert: KilonovaGuestsCrash
+        expr: max by (cell) (kilonova_recently_crashed_servers) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Guests in {{ $labels.cell }} have crashed within the last hour. The conductor's log names them."
       - alert: KilonovaServicesDown
         expr: max by (cell, binary) (kilonova_services{state="down"}) > 0
         for: 5m

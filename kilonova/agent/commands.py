@@ -14,6 +14,7 @@ import msgspec
 
 from kilonova.agent import guest_checks, guest_versions
 from kilonova.agent.claims import Claims
+from kilonova.agent.power_state_sync import get_reported_state
 from kilonova.bus import guest_commands
 from kilonova.bus.calls import (
     DISK_KEPT,
@@ -436,7 +437,7 @@ def list_guests(
         Guest(
             guest.server,
             host,
-            guest.power_state,
+            get_reported_state(guest),
             guest.server in last_workflows,
             last_workflows.get(guest.server, 0),
             _get_choices(driver, host, guest.server) if request.choices else {},

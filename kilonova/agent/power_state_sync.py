@@ -16,6 +16,7 @@ from typing import Final
 from kilonova.bus import calls
 from kilonova.bus.calls import GuestChanged
 from kilonova.bus.interface import Bus
+from kilonova.core import states
 from kilonova.core.concurrency.keyed_pool import KeyedPool
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.virt.driver import Driver, GuestNotFound, GuestState, HypervisorUnreachable, Lifecycle, need
@@ -24,6 +25,11 @@ LOG = logging.getLogger(__name__)
 
 _RETRY_INTERVAL: Final = 1.0  # seconds
 _THREADS: Final = 32
+
+
+def get_reported_state(guest: GuestState) -> int:
+    """Return the power state that conductors learn of a guest. To its hypervisor, one that has died is just off."""
+    return states.CRASHED if guest.died and guest.power_state == states.SHUTDOWN else guest.power_state
 
 
 class PowerStateReporter:
@@ -77,7 +83,7 @@ class PowerStateReporter:
 
     def _report(self, host: str, server: str, reason: str) -> bool:
         def report(version: int | None) -> calls.GuestChangedReply:
-            now = need(self._driver, Lifecycle).guest(host, server).power_state
+            now = get_reported_state(need(self._driver, Lifecycle).guest(host, server))
             return self._bus.call(calls.follow_guest, GuestChanged(server, host, now, reason, version))
 
         try:

@@ -98,6 +98,8 @@ class GuestChanged(msgspec.Struct, frozen=True):
 
 CHANGED_WHILE_AGENT_DOWN = "found so when its agent started"
 """The `GuestChanged.reason` for a change while the agent was not running, for instance during a host reboot."""
+QEMU_DIED = "its QEMU process has died"
+"""The `GuestChanged.reason` for a crash. Agents before release 0.4.0 report such a guest as shut down."""
 
 
 class GuestChangedReply(msgspec.Struct, frozen=True):

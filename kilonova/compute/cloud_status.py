@@ -20,7 +20,7 @@ from kilonova.core import clock, host_faults, liveness
 from kilonova.core.data_classes import dataclass
 from kilonova.core.owners import NOVA
 from kilonova.core.releases import OLDEST_AGENT_RELEASE
-from kilonova.db.queries import cloud_overview, cloud_status, failed_checks, host_recoveries, services
+from kilonova.db.queries import cloud_overview, cloud_status, crashes, failed_checks, host_recoveries, services
 from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.services import Service
@@ -32,8 +32,9 @@ Doc = dict[str, Any]
 WaitingWorkflow = cloud_status.WaitingWorkflow
 DescribeWait = Callable[[WaitingWorkflow], Doc]
 
-_SECTIONS: Final = ("cells", "services", "processes", "agents", "hosts", "recoveries", "workflows")
+_SECTIONS: Final = ("cells", "services", "processes", "agents", "hosts", "recoveries", "crashes", "workflows")
 MAX_HOSTS: Final = 1000  # per cell
+MAX_CRASHES: Final = 1000  # per cell
 MAX_WORKFLOWS: Final = 100  # per database
 
 
@@ -73,6 +74,10 @@ class _Reader:
             ],
             "hosts": list(self._iter_unavailable_hosts(connection, hosts)),
             "recoveries": [self._format_recovery(row) for row in host_recoveries.list_current(connection)],
+            "crashes": [
+                row._asdict() | {"cell": self.cell, "time": clock.iso_z(row.time)}
+                for row in crashes.list_down(connection, MAX_CRASHES)
+            ],
         }
 
     def _iter_unavailable_hosts(self, connection: Connection, hosts: Sequence[Service]) -> Iterator[Doc]:

@@ -85,8 +85,10 @@ class AgentReports:
         directory: hosts.AgentDirectory | None = None,
         *,
         resume_guests: Callable[[Server], bool] | None = None,
+        restarts: guest_power_events.Restarts | None = None,
         notifications: Notifications | None = None,
     ) -> None:
+        self._restarts = restarts
         self._notifications = notifications or Notifications(None)
         self._cell, self._api, self._cell_uuid, self._bus, self._new_hosts = cell, api, cell_uuid, bus, new_hosts
         self._on_heartbeat, self._directory, self._resume_guests = agent_seen, directory, resume_guests
@@ -148,7 +150,9 @@ class AgentReports:
         guest_power_events.sync_power_state(self._cell, msgspec.structs.replace(message, version=version))
 
     def _handle_follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.GuestChangedReply:
-        return guest_power_events.sync_power_state(self._cell, message, resume=self._resume_guests)
+        return guest_power_events.sync_power_state(
+            self._cell, message, resume=self._resume_guests, restarts=self._restarts
+        )
 
     def _handle_migration_progress(self, _ctx: Context, message: ProgressReport) -> None:
         """Store a live migration's transfer counters and the server's progress.

@@ -13,7 +13,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cloud_status import get_database_label
 from kilonova.core import clock, host_faults, liveness
 from kilonova.core.metrics import Metric, Sample
-from kilonova.db.queries import cloud_status
+from kilonova.db.queries import cloud_status, crashes
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.workflows.journal_statements import ENDED, JournalTables
 from kilonova.sql.connection import Connection
@@ -50,8 +50,20 @@ OLDEST_WORKFLOW: Final = Metric(
     "Age in seconds of the oldest unfinished workflow of each kind; absent for a kind that has none.",
     ("cell", "workflow"),
 )
+CRASHED_SERVERS: Final = Metric(
+    "kilonova_crashed_servers",
+    "gauge",
+    "Servers whose guest has crashed, and that nobody has started, stopped or deleted since.",
+    ("cell",),
+)
+RECENT_CRASHES: Final = Metric(
+    "kilonova_recently_crashed_servers",
+    "gauge",
+    "Servers whose guest has crashed within the last hour, also those that run again.",
+    ("cell",),
+)
 
-METRICS: Final = (HOSTS, HOST_FAULTS, SERVICES, WORKFLOWS, OLDEST_WORKFLOW)
+METRICS: Final = (HOSTS, HOST_FAULTS, SERVICES, WORKFLOWS, OLDEST_WORKFLOW, CRASHED_SERVERS, RECENT_CRASHES)
 
 _STATES: Final = ("up", "down")
 _WORKFLOW_STATES: Final = {
@@ -68,6 +80,8 @@ def collect(api: ApiContext, name: str) -> list[Sample]:
         samples = list(_iter_workflow_samples(connection, tables, label))
         if name not in (API, CELL0):
             samples += _iter_service_samples(connection, api.settings.service_down_time, label)
+            samples.append((CRASHED_SERVERS, crashes.count_down(connection), label))
+            samples.append((RECENT_CRASHES, crashes.count_since(connection, clock.after(-3600)), label))
     return samples
 
 

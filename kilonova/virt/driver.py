@@ -87,11 +87,12 @@ class NotInDriver(Unsupported):
 
 @dataclass(frozen=True, slots=True)
 class GuestState:
-    """A guest as the hypervisor reports it. `power_state` is a power state constant of `core.states`."""
+    """A guest as the hypervisor reports it. power_state: one of `core.states`. died: it is off after a crash."""
 
     server: str
     name: str
     power_state: int
+    died: bool = False
 
 
 Changed = Callable[[str, GuestState, str], None]
@@ -399,10 +400,7 @@ class ColdMigration(Protocol):
     """
 
     def pack(self, host: str, server: str, migration: str) -> Mapping[str, Any]:
-        """Mark a stopped guest as a migration's source; return the JSON data needed to copy it to the destination.
-
-        Raises GuestNotFound.
-        """
+        """Mark a stopped guest as a migration's source; return JSON data for `unpack`. Raises GuestNotFound."""
         ...
 
     def unpack(self, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:

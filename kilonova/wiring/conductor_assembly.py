@@ -38,7 +38,9 @@ from kilonova.workflows.engine.step import Workflow
 from kilonova.workflows.engine.timers import Timers
 
 with lazy_imports.postpone():
-    from kilonova.compute.ha.protection import is_resumed
+    from kilonova.compute.ha.protection import is_protected, is_resumed
+    from kilonova.conductor import guest_crashes
+    from kilonova.conductor.guest_power_events import Restarts
     from kilonova.conductor.usage_audit import UsageAuditor
     from kilonova.conductor.volume_usage import VolumeUsagePoller
     from kilonova.workflows import catalogue
@@ -102,6 +104,7 @@ def create_conductor(
             on_heartbeat,
             directory,
             resume_guests=partial(is_resumed, api),
+            restarts=Restarts(partial(is_protected, api), lambda server: guest_crashes.restart(api, uuid, server)),
             notifications=api.notifications,
         ).handlers()
 

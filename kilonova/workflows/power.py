@@ -88,6 +88,7 @@ class PowerOutcome:
 OUTCOMES: Final[dict[str, PowerOutcome]] = {
     "os-start": PowerOutcome("running", states.ACTIVE, states.RUNNING, starts=True),
     "os-stop": PowerOutcome("shutdown", states.STOPPED, states.SHUTDOWN),
+    "stop-crashed": PowerOutcome("shutdown", states.STOPPED, states.SHUTDOWN),
     "power-update-on": PowerOutcome("running", states.ACTIVE, states.RUNNING, starts=True),
     "power-update-off": PowerOutcome("shutdown", states.STOPPED, states.SHUTDOWN),
     "reboot-soft": PowerOutcome("reboot-soft", states.ACTIVE, states.RUNNING),

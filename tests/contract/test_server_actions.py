@@ -35,6 +35,7 @@ OWN_WORK = {
     "create",
     "confirm-after-reset",
     "revert-after-reset",
+    "stop-crashed",
     "change-cell",
     "recover",
     "volume-snapshot",

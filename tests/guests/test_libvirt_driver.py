@@ -99,6 +99,19 @@ def test_a_guest_starts_after_libvirt_died_before_it_knew_the_pid(hosts: Hosts, 
     assert driver.start(HOST, spec).power_state == driver.guest(HOST, other.uuid).power_state == states.RUNNING
 
 
+def test_a_guest_whose_qemu_was_killed_has_died_also_for_a_later_agent(hosts: Hosts, driver: LibvirtDriver) -> None:
+    killed, stopped = hosts.guest(), hosts.guest()
+    for spec in (killed, stopped):
+        driver.start(HOST, spec)
+    driver.power(HOST, stopped.uuid, "shutdown", 0)
+    for pid in processes.find_pids(killed.uuid):
+        os.kill(pid, signal.SIGKILL)
+    wait_long(lambda: driver.guest(HOST, killed.uuid).died)
+    with closing(hosts.driver()) as after:
+        assert [guest.server for guest in after.guests(HOST) if guest.died] == [killed.uuid]
+    assert not driver.start(HOST, killed).died
+
+
 def test_a_suspended_guest_gets_its_tap_back_after_a_reboot_of_the_host(hosts: Hosts, driver: LibvirtDriver) -> None:
     spec, host = hosts.guest(vifs=(hosts.port(),)), driver.hypervisor(HOST)
     driver.start(HOST, spec)

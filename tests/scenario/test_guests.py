@@ -48,7 +48,7 @@ def test_a_server_follows_its_guest_and_comes_back(
     shown: dict[str, Any] = demo.get(f"/servers/{server}")["server"]
     assert shown["OS-EXT-STS:power_state"] == power
     recorded = [row["action"] for row in demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]]
-    assert ("stop" in recorded) == (status == "SHUTOFF")
+    assert recorded == {"shutdown": ["stop"], "crash": ["crash"], "pause": []}[incident] + ["create"]
     act(demo, server, back, until="ACTIVE")
 
 

@@ -284,6 +284,7 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("os-start", states.ACTIVE, after=("os-stop",)),
     Scenario("reboot-soft", states.ACTIVE),
     Scenario("reboot-hard", states.ACTIVE, after=("suspend",), fails=_ERROR),
+    Scenario("stop-crashed", states.STOPPED, after=("os-stop",)),
     Scenario("power-update-off", states.STOPPED, start=_switched_off),
     Scenario("power-update-on", states.ACTIVE, after=("power-update-off",), start=_switched_on),
     Scenario("pause", states.PAUSED),

@@ -177,7 +177,7 @@ def _describe_failures(timeline: ActionTimeline, entries: list[Entry], internals
             later = [entry for entry in entries if entry.attempt > last.attempt]
             yield f"It then succeeded{_format_hosts(later) or (' on another host' if later else '')}."
     elif timeline.result == "failed":
-        yield timeline.error if internals and timeline.error else "The action failed."
+        yield timeline.error if timeline.error and (internals or timeline.name == "crash") else "The action failed."
 
 
 def _describe_delays(entries: list[Entry]) -> Iterator[str]:

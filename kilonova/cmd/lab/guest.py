@@ -9,6 +9,7 @@ import argparse
 from pathlib import Path
 from typing import Final
 
+from kilonova.bus.calls import QEMU_DIED
 from kilonova.cmd.support import server_names, state_dir
 from kilonova.core import states
 from kilonova.core.errors import NotFound
@@ -16,7 +17,7 @@ from kilonova.virt.simulated.store import GuestStore, Incident
 
 INCIDENTS: Final = {
     "shutdown": (states.SHUTDOWN, "shut down by the guest"),
-    "crash": (states.CRASHED, "the guest has crashed"),
+    "crash": (states.CRASHED, QEMU_DIED),
     "pause": (states.POWER_PAUSED, "paused by the hypervisor"),
 }
 """The possible incidents, each with the resulting power state and the reported reason."""

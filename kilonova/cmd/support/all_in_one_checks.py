@@ -33,6 +33,7 @@ def list_findings(path: Path) -> Iterator[Finding]:
         ("hosts that are down", problems["down_hosts"], Result.FAILURE, logs),
         ("disabled hosts", list(problems["disabled_hosts"]), Result.WARNING, f"kilonova host restore HOST{option}"),
         ("servers in ERROR", problems["failed_servers"], Result.WARNING, f"kilonova story SERVER{option}"),
+        ("crashed servers", problems["crashed_servers"], Result.WARNING, f"kilonova story SERVER{option}"),
         ("retried operations", problems["retried_errors"], Result.WARNING, logs),
         ("injected faults", faults, Result.WARNING, f"kilonova fault clear{option}"),
     ):

@@ -93,6 +93,11 @@ def _find_recovery_problems(status: Doc) -> Iterator[str]:
         yield f"Recoveries need an operator: {format_list(hosts)}. See `kilonova ha status HOST`."
 
 
+def _find_crash_problems(status: Doc) -> Iterator[str]:
+    if names := [row["name"] or row["id"] for row in status.get("crashes", ())]:  # missing in earlier releases
+        yield f"Guests have crashed: {format_list(names)}. See `kilonova story SERVER`, then start or stop each."
+
+
 def _find_workflow_problems(status: Doc) -> Iterator[str]:
     def is_overdue(row: Doc) -> bool:
         if row["waits_for"] in ("a conductor", "a retry"):
@@ -125,6 +130,8 @@ SECTIONS: Final = (
             "Last heartbeat": "last_heartbeat"}, _find_host_problems),
     Section("recoveries", "Recoveries of hosts", {"Host": "host", "Cell": "cell", "Status": "status", "Since": "since",
             "Reason": "reason"}, _find_recovery_problems),
+    Section("crashes", "Crashed servers", {"Server": "id", "Name": "name", "Host": "host", "Since": "time",
+            "Message": "message"}, _find_crash_problems),
     Section("workflows", "Waiting workflows", {"Workflow": "name", "Subject": "subject", "Cell": "cell", "Step": "step",
             "Waits for": "waits_for", "Since": "since", "Error": "error"}, _find_workflow_problems),
     Section("findings", "Findings of reconcilers", {"Reconciler": "reconciler", "ID": "id", "Reason": "reason",

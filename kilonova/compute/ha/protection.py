@@ -132,7 +132,10 @@ def is_resumed(api: ApiContext, server: Server) -> bool:
 
     A protected one is, because a host may reboot before it is fenced, or before its fencing is confirmed.
     """
-    if api.settings.resume_guests_state_on_host_boot:
-        return True
-    is_protected = get_protection(api.settings, server).protected
-    return is_protected and modes.load(api.cells.api).get(server.host or "").mode == modes.RECOVER
+    return api.settings.resume_guests_state_on_host_boot or is_protected(api, server)
+
+
+def is_protected(api: ApiContext, server: Server) -> bool:
+    """Return whether both the server's policy and the mode of its host ask for its recovery."""
+    is_wanted = get_protection(api.settings, server).protected
+    return is_wanted and modes.load(api.cells.api).get(server.host or "").mode == modes.RECOVER

@@ -137,6 +137,8 @@ ACTIONS: Final[tuple[Action, ...]] = (
            workflow="power", event="compute_start_instance", notification="power_on", starts=True),
     Action("os-stop", "stop", (s.ACTIVE, s.ERROR), host=True, task_state="powering-off",
            workflow="power", event="compute_stop_instance", notification="power_off"),
+    Action("stop-crashed", "stop", (s.STOPPED,), host=True, task_state="powering-off",
+           workflow="power", event="compute_stop_instance", notification="power_off"),
     Action("power-update-on", "start", (s.STOPPED,), lock=False, host=True, task_state="powering-on",
            workflow="power", event="compute_power_update", notification="power_on"),
     Action("power-update-off", "stop", (s.ACTIVE,), lock=False, host=True, task_state="powering-off",

@@ -3,7 +3,7 @@
 A server takes on the state of a guest that was paused, suspended or stopped outside the API. A server that its user has
 stopped or soft-deleted stays so, and its guest is powered off. After a host was powered off, `[DEFAULT]
 resume_guests_state_on_host_boot` restarts the guests that were running on it, as high availability does the protected
-ones.
+ones. `guest_crashes` handles a guest that has crashed.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import protection
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.conductor import guest_crashes, guest_power_events
 from kilonova.conductor.guest_power_events import VM_STATES
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import states
@@ -64,8 +65,32 @@ def find_differences(
             subject = f"Server {server.uuid} is {server.vm_state} and its guest runs on host {server.host}"
             text = f"{subject}; it is switched off"
             yield Finding(f"runs {server.uuid}", text, partial(_stop, cell, server, guest, stop), affects=server.uuid)
-        elif guest.power_state != server.power_state:
-            yield from _find_state_change(api, cell, server, guest.power_state)
+        elif (state := guest_crashes.get_new_state(server.power_state, guest.power_state)) == states.CRASHED:
+            yield from _find_crash(api, cell, server)
+        elif state != server.power_state:
+            yield from _find_state_change(api, cell, server, state)
+
+
+def _find_crash(api: ApiContext, cell: Cell, server: IdleServerRow) -> Iterator[Finding]:
+    if server.power_state != states.CRASHED:
+        text = f"The guest of server {server.uuid} has crashed"
+        yield Finding(f"crash {server.uuid}", text, partial(_store_crash, api, cell, server))
+    elif (current := servers.get(cell.database, server.uuid)) and guest_crashes.awaits_restart(cell.database, current):
+        text = f"Server {server.uuid} is started again after its crash"
+        restart = partial(guest_crashes.restart, api, cell.uuid, server.uuid)
+        yield Finding(f"restart {server.uuid}", text, restart, grace=0, routine=True)
+
+
+def _store_crash(api: ApiContext, cell: Cell, server: IdleServerRow) -> bool:
+    current = servers.get(cell.database, server.uuid)
+    if current is None or current.version != server.version:
+        return False
+    if not guest_power_events.store(
+        cell.database, current, states.CRASHED, protected=protection.is_resumed(api, current)
+    ):
+        return False
+    guest_crashes.restart(api, cell.uuid, server.uuid)
+    return True
 
 
 def _find_state_change(api: ApiContext, cell: Cell, server: IdleServerRow, power_state: int) -> Iterator[Finding]:

@@ -121,8 +121,8 @@ def discard(connection: Connection, server: str, action: str, request_id: str) -
     connection.execute(_DELETE_UNFINISHED, {"b_uuid": server, "b_action": action, "b_request": request_id})
 
 
-def record_finished(connection: Connection, server: str, action: str, ctx: Context) -> None:
-    """Record the start and end of an action that the API request completed synchronously."""
+def record_finished(connection: Connection, server: str, action: str, ctx: Context, message: str | None = None) -> None:
+    """Record the start and end of an action that needs no workflow. message: says what has gone wrong."""
     now = clock.utcnow()
     _insert(
         connection,
@@ -134,6 +134,7 @@ def record_finished(connection: Connection, server: str, action: str, ctx: Conte
             "project_id": ctx.project_id,
             "start_time": now,
             "finish_time": now,
+            "message": message,
             "created_at": now,
             "updated_at": now,
         },

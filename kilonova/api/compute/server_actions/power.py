@@ -9,6 +9,7 @@ from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.action_start import start_action
+from kilonova.core import states
 from kilonova.http.fields import Any_, AnyOf, Enum, Field, Null, Obj, Str
 from kilonova.http.operation import Op
 from kilonova.http.versions import Since
@@ -21,6 +22,12 @@ def _build_handler(name: str) -> Callable[[ServerRequest], None]:
         start_action(req.api, req.ctx, req.target, name)
 
     return handler
+
+
+def stop(req: ServerRequest) -> None:
+    """Stop a server. One that is off after a crash of its guest then counts as stopped by its user."""
+    has_crashed = (req.target.server.vm_state, req.target.server.power_state) == (states.STOPPED, states.CRASHED)
+    start_action(req.api, req.ctx, req.target, "stop-crashed" if has_crashed else "os-stop")
 
 
 def reboot(req: ServerRequest) -> None:
@@ -64,7 +71,10 @@ _REASON = AnyOf(Null, Obj(Field("locked_reason", Str(1, 255))))
 
 OPS: Final = (
     _build_power_op("os-start", _SERVERS + "start"),
-    _build_power_op("os-stop", _SERVERS + "stop"),
+    Op(
+        "POST", "/servers/{id}/action", stop, action="os-stop", policy=_SERVERS + "stop", target=find_server,
+        body=Any_, ok=202, errors=(404, 409),
+    ),
     Op(
         "POST", "/servers/{id}/action", reboot, action="reboot", policy=_SERVERS + "reboot", target=find_server,
         body=_REBOOT, ok=202, errors=(404, 409),

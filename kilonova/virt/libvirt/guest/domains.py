@@ -166,9 +166,13 @@ def get_power_state(domain: Domain) -> int:
     }.get(now, states.RUNNING)
 
 
-def get_state(domain: Domain) -> GuestState:
-    """Return the current GuestState of a domain."""
-    return GuestState(domain.UUIDString(), read_record(domain).spec.name, get_power_state(domain))
+def get_state(domain: Domain, record: Record | None = None) -> GuestState:
+    """Return the current GuestState of a domain. record: its record, if that has been read already."""
+    name, power_state = (record or read_record(domain)).spec.name, get_power_state(domain)
+    crashed = [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_CRASHED]
+    return GuestState(
+        domain.UUIDString(), name, power_state, power_state == states.SHUTDOWN and domain.state() == crashed
+    )
 
 
 def stop(domain: Domain) -> None:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
+from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, QEMU_DIED
 from kilonova.core import states
 from kilonova.core.concurrency import threads
 from kilonova.core.concurrency.keyed_pool import KeyedPool
@@ -33,7 +33,7 @@ _POLL_INTERVAL: Final = 1.0  # seconds
 _THREADS: Final = 16
 _REASONS: Final = (
     ("SHUTOFF", "SHUTDOWN", "shut down by the guest"),
-    ("SHUTOFF", "CRASHED", "its QEMU process has died"),
+    ("SHUTOFF", "CRASHED", QEMU_DIED),
     ("SHUTOFF", "DESTROYED", "switched off on the host"),
     ("SHUTOFF", "MIGRATED", None),
     ("CRASHED", "PANICKED", "its kernel has panicked"),

@@ -37,9 +37,7 @@ def list_guests(host: Hypervisor) -> Sequence[GuestState]:
     }
     for domain, guest_record in domains.list_with_records(host):
         with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN):
-            by_server[guest_record.spec.uuid] = GuestState(
-                guest_record.spec.uuid, guest_record.spec.name, domains.get_power_state(domain)
-            )
+            by_server[guest_record.spec.uuid] = domains.get_state(domain, guest_record)
     return list(by_server.values())
 
 
