@@ -21,10 +21,12 @@ from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorUnreachab
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains, power
 from kilonova.virt.libvirt.host import processes
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.network import interfaces
 from tests.guests import boot_sector
-from tests.guests.cloud import PATIENCE, wait_long
+from tests.guests.cloud import PATIENCE, output, wait_long
 from tests.guests.harnesses import Hosts
+from tests.support.processes import KILONOVA
 
 HOST, DAEMON = "one", "libvirtd-one"
 BLANK = bytes(1 << 20)
@@ -284,3 +286,25 @@ def test_a_rescue_system_has_the_shutdown_timeout_of_its_own_image(
     assert timeouts == [0, seconds or driver.hypervisor(HOST).settings.shutdown_timeout]
     assert timeouts[1] > 0
     assert domains.read_record(domains.get(driver.hypervisor(HOST), spec.uuid)).spec.image == spec.image
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("target", ["shutdown", "reboot-soft"])
+def test_a_guest_that_ignores_the_power_button_is_shut_down_by_its_agent(hosts, driver, monkeypatch, target):
+    output([*KILONOVA, "image", "tiny", "--output", hosts.directory / "tiny"])
+    linux = hosts.images.add((hosts.directory / "tiny").read_bytes(), "qcow2", hw_qemu_guest_agent="yes")
+    spec, forced = hosts.guest(image=linux, memory_mb=192), []
+    driver.start(HOST, spec)
+    domain = domains.get(driver.hypervisor(HOST), spec.uuid)
+    wait_long(lambda: "state='connected'" in domain.XMLDesc())
+    request, stop = type(domain).shutdownFlags, domains.stop
+    monkeypatch.setattr(
+        type(domain),
+        "shutdownFlags",
+        lambda each, flags: flags == libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN or request(each, flags),
+    )
+    monkeypatch.setattr(
+        domains, "stop", lambda each: (forced.append(domains.get_power_state(each) == states.RUNNING), stop(each))
+    )
+    driver.power(HOST, spec.uuid, target, 60)
+    assert forced == [False]

@@ -156,7 +156,8 @@ RNG: Final = Property("hw_rng:allowed", flag(), "devices/rng", "A virtio random 
 RNG_BYTES: Final = Property("hw_rng:rate_bytes", number(), "devices/rng/rate/@bytes", "Random bytes in each period.")
 RNG_PERIOD: Final = Property("hw_rng:rate_period", number(), "devices/rng/rate/@period", "That period in milliseconds.")
 GUEST_AGENT: Final = Property(
-    "hw_qemu_guest_agent", flag(), "devices/channel", "A channel to the agent that sets passwords and freezes disks.")
+    "hw_qemu_guest_agent", flag(), "devices/channel",
+    "A channel to the agent that sets passwords, freezes disks and shuts down.")
 TPM_VERSION: Final = Property(
     "hw:tpm_version hw_tpm_version", one_of("2.0", "1.2"), "devices/tpm/backend/@version",
     "An emulated TPM, on hosts with `[libvirt] swtpm_enabled`.")

@@ -1,4 +1,4 @@
-"""Commands to the QEMU guest agent: set a password, freeze and thaw the file systems.
+"""Commands to the QEMU guest agent: set a password, freeze and thaw the file systems, shut down.
 
 The agent runs in the guest, which is untrusted, so every command has a timeout.
 """
@@ -12,6 +12,7 @@ from datetime import UTC
 from typing import Final
 
 from kilonova.core import clock, states
+from kilonova.core.concurrency import threads
 from kilonova.core.image_properties import get_value, is_true
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
@@ -52,6 +53,26 @@ def set_clock(domain: Domain) -> None:
             domain.setTime({"seconds": int(seconds), "nseconds": int(fraction * 1e9)})
     except GuestUnharmed as error:
         LOG.info("The clock of guest %s is not set: %s", domain.UUIDString(), error.text)
+
+
+def is_connected(domain: Domain) -> bool:
+    """Return whether a guest runs, and its guest agent too."""
+    return _get_unavailable_reason(domain) is None
+
+
+def start_shutdown(domain: Domain) -> None:
+    """Ask the guest agent to shut its guest down, and do not wait. Failures are logged.
+
+    libvirt's call lasts until the guest is off, for up to a minute whatever the response timeout, so it has a thread.
+    """
+
+    def request() -> None:
+        try:
+            domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_GUEST_AGENT)
+        except libvirt.libvirtError as error:
+            LOG.info("The agent of guest %s has not confirmed its shutdown: %s", domain.UUIDString(), error)
+
+    threads.start("guest-shutdown", request)
 
 
 @contextmanager

@@ -36,8 +36,9 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
 
 
 def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
-    """Shut a guest down with ACPI, force it off after `timeout` seconds, and return its power state.
+    """Shut a guest down, force it off after `timeout` seconds, and return its power state.
 
+    Its guest agent is asked as soon as it is connected. The ACPI power button follows: a guest may ignore either.
     The image property os_shutdown_timeout overrides the timeout. Raises GuestUnharmed if a concurrent hard reboot or
     removal stops the guest first.
     """
@@ -52,9 +53,14 @@ def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
 
     if timeout and domains.get_power_state(domain) == states.RUNNING:
         deadline = clock.monotonic() + get_shutdown_timeout(domains.read_record(domain).spec, timeout)
+        has_asked_agent = False
         while not ended() and (remaining := deadline - clock.monotonic()) > 0:
             with suppress(libvirt.libvirtError):  # `ended` finds out why
-                domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
+                if not has_asked_agent and guest_agent.is_connected(domain):
+                    has_asked_agent = True
+                    guest_agent.start_shutdown(domain)
+                else:
+                    domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
             domains.wait_until(ended, min(remaining, _POWER_BUTTON_INTERVAL))
     domains.stop(domain)
     return states.SHUTDOWN

@@ -24,23 +24,31 @@ _SAVE_TIMEOUT: Final = 300  # seconds
 
 
 def shut_down(connections: Sequence[Connection], timeout: float) -> None:
-    """Press the power button of all guests until they are off, or `timeout` seconds have passed."""
+    """Ask all guests to shut down until they are off, or `timeout` seconds have passed."""
     deadline = clock.monotonic() + timeout
-    while sum(map(_press_buttons, connections)) and clock.monotonic() < deadline:
+    asked: set[str] = set()
+    while sum(_request_shutdowns(each, asked) for each in connections) and clock.monotonic() < deadline:
         clock.sleep(_BUTTON_INTERVAL)
 
 
-def _press_buttons(connection: Connection) -> bool:
-    """Send an ACPI shutdown to all active domains, and return whether any may still be running."""
+def _request_shutdowns(connection: Connection, asked: set[str]) -> bool:
+    """Ask each active domain's guest agent or press its power button, and return whether any may still be running.
+
+    asked: the guests whose agents have been asked; it is updated.
+    """
     try:
         active = connection.get().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
     except (HypervisorUnreachable, libvirt.libvirtError):
         return True
     for domain in active:
-        with suppress(libvirt.libvirtError):  # it has just stopped
+        with suppress(HypervisorUnreachable, libvirt.libvirtError):  # it has just stopped
             if domain.state()[0] == libvirt.VIR_DOMAIN_PAUSED:
                 domain.resume()
-            domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
+            if (server := domain.UUIDString()) not in asked and guest_agent.is_connected(domain):
+                asked.add(server)  # libvirtd serves only five calls of a connection at a time
+                guest_agent.start_shutdown(connection.open_separate().lookupByUUIDString(server))
+            else:
+                domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
     return bool(active)
 
 
