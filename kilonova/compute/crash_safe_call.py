@@ -12,6 +12,10 @@ If the service rejects the call, step 1 is rolled back. If the request dies or g
 without the response. The guard on its first step (`workflows.steps.request_guard`) then fails, so that the undo reverts
 any effect of the call. `hold` journals work that needs no claim on a server and that the workflow can also do by
 itself; the request then calls `finish` instead of `proceed`.
+
+An action without a task_state, such as a detach, does not keep a hard reboot from overtaking step 2. The service may
+yet refuse, and a rollback sends no commands. So the guest starts with the devices that it had before the request
+(`workflows.steps.guest_spec`), and the released workflow waits for that start before it changes them.
 """
 
 from __future__ import annotations
@@ -44,6 +48,8 @@ P = TypeVar("P", bound=msgspec.Struct)
 
 HOLD_S: Final = 20.0
 _RENEW_S: Final = 5.0
+GUEST_STARTS: Final = frozenset(("power", "rebuild", "rebuild_volume", "rescue", "unrescue", "restore"))
+"""The workflows that start a guest, and wait only briefly for changes of its devices. All others wait to the end."""
 
 
 class RequestHoldTimeout(Unavailable):
@@ -144,15 +150,24 @@ class JournaledCall:
         self, params: msgspec.Struct | dict[str, Any], write: Write | None = None, *, answered: bool = False
     ) -> bool:
         database, tables = self.api.database(self.database)
-        order = msgspec.structs.replace(self.workflow.order, answered=answered)
-        changed = replace(self.workflow, params=params, order=order)
         with database.write() as connection:
+            starts = self._list_guest_starts(connection) if answered else ()
+            order = msgspec.structs.replace(self.workflow.order, answered=answered, starts_during_call=starts)
+            changed = replace(self.workflow, params=params, order=order)
             released = journal.release(connection, tables, changed.id, changed)
             if released and write is not None:
                 write(connection)
         if released:
             wake(self.api, self.database, self.workflow.id, self.ctx)
         return released
+
+    def _list_guest_starts(self, connection: Connection) -> tuple[str, ...]:
+        """Return the workflows that may start the guest without knowing the response. Later ones will know it."""
+        if self.row is None or self.row.task_state is not None:
+            return ()
+        servers.lock(connection, self.workflow.subject)
+        live = journal.list_live(connection, self.api.database(self.database)[1], self.workflow.subject)
+        return tuple(other.id for other in live if other.name in GUEST_STARTS)
 
     def _undo(self, refused: Write | None) -> None:
         database, tables = self.api.database(self.database)
@@ -165,6 +180,10 @@ class JournaledCall:
                     servers.update(
                         connection, self.workflow.subject, {"task_state": None}, tasks=(self.row.task_state,)
                     )
+                else:  # a workflow that has ended meanwhile may have left an event for this one
+                    servers.lock(connection, self.workflow.subject)
+                    if not journal.list_live(connection, tables, self.workflow.subject):
+                        journal.Journal(database, tables, me="").delete_events(connection, self.workflow.subject)
             if refused is not None:
                 refused(connection)
 

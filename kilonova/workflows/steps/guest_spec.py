@@ -111,8 +111,8 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
     """
     if _NOTE in run.notes:
         return None
-    database = api.cells.database(run.database)
-    server = servers.get(database, run.subject)
+    unconfirmed = _list_unconfirmed_ports(api, run)  # before the server: a refusal deletes both in one transaction
+    server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
         return None
     if (pause := guest_shares.load_for_start(api, run)) is not None:
@@ -128,7 +128,7 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
         key: row for key, row in attachments.items() if row.get("connection_info") or row["status"] != "attached"
     }
     connections: dict[str, Any] = {
-        "vifs": ports.get_current_vifs(api, server),
+        "vifs": ports.get_current_vifs(api, server, unconfirmed),
         "disks": msgspec.to_builtins([disks.to_disk(device, attachments.get(device.uuid)) for device in mapped]),
         "volumes": {uuid: disks.dump_connection_info(attachment) for uuid, attachment in attachments.items()},
     }
@@ -138,14 +138,29 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> Parked | None:
     return None
 
 
+def _list_unconfirmed_ports(api: ApiContext, run: AnyRun) -> set[str]:
+    """Return the ports that are being attached, but that Neutron is not known to have given to the server."""
+    database, tables = api.database(run.database)
+    with database.read() as connection:
+        attaches = journal.read_live_params(connection, tables, run.subject, "attach_interface").values()
+    return {params["vif"]["id"] for params in attaches if params.get("vif") and not params.get("answered", True)}
+
+
 def _list_devices_to_connect(api: ApiContext, run: AnyRun) -> list[BlockDevice]:
-    """Return the block devices of a starting guest. A volume that is being detached may be released already."""
+    """Return the block devices of a starting guest.
+
+    A volume is left out once Cinder has accepted its detach, because it may be released already.
+    """
     database, tables = api.database(run.database)
     with database.read() as connection:  # before the devices: a detach deletes its device when it ends
         detaches = journal.read_live_params(connection, tables, run.subject, "detach_volume")
         rows = [journal.Journal(database, tables, me="").load(connection, id_) for id_ in detaches]
     undone = {row.id for row in rows if row is not None and state_machine.decode(row.log).back is not None}
-    leaving = {params["device"]["uuid"] for id_, params in detaches.items() if id_ not in undone}
+    leaving = {
+        params["device"]["uuid"]
+        for id_, params in detaches.items()
+        if params.get("answered", True) and id_ not in undone
+    }
     devices = block_devices.list_for_server(database, run.subject)
     return [device for device in devices if device.uuid not in leaving and not _is_unreserved(device)]
 

@@ -111,17 +111,18 @@ def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | Non
     return None
 
 
-def get_current_vifs(api: ApiContext, server: Server) -> list[Vif]:
+def get_current_vifs(api: ApiContext, server: Server, omitted: Collection[str] = ()) -> list[Vif]:
     """Return the vifs for a starting guest, with the current port bindings and network MTUs.
 
-    Interfaces that are being detached are omitted. A failed binding is retried; raises BindingFailed if it fails again.
+    omitted: the ids of ports to leave out, besides those that are being detached.
+    A failed binding is retried; raises BindingFailed if it fails again.
     """
     if not server.network_info:
         return []
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)}
     vifs = []
     for vif in server.network_info:
-        if not port_binding.is_detaching(vif):
+        if not port_binding.is_detaching(vif) and vif["id"] not in omitted:
             port = ports.get(vif["id"])
             if port is not None and port_binding.needs_rebinding(vif, port):
                 port = port_binding.move(api, server, port, vif)

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.workflows.engine.step import AnyRun, Outcome, StepFailed, StepFunction
+from kilonova.workflows.engine.step import AnyRun, Outcome, Parked, StepFailed, StepFunction
+from kilonova.workflows.steps.preempt import wait_for_workflows
+
+_WAIT_FOR_STARTS = wait_for_workflows(lambda run: run.order.starts_during_call)
 
 
 class RequestLost(StepFailed):
@@ -19,12 +22,14 @@ class RequestLost(StepFailed):
 def require_response(act: StepFunction[Any, Any]) -> StepFunction[Any, Any]:
     """Wrap a step function so that it raises RequestLost if the API request's call to a service got no response.
 
-    The failure makes the engine undo the workflow.
+    The failure makes the engine undo the workflow. After a response, the step first waits for any start of the guest
+    that has overtaken the call.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
         if not run.order.answered:
             raise RequestLost
-        return act(api, run)
+        waiting = _WAIT_FOR_STARTS(api, run)
+        return waiting if isinstance(waiting, Parked) else act(api, run)
 
     return do

@@ -22,6 +22,7 @@ class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
     overrides: ids of the workflows that this action cancelled; None if written by release 0.1.0.
     answered: False while the API request still waits for an external service's response (`compute.crash_safe_call`).
+    starts_during_call: ids of the workflows that began to start the guest while the request waited for that response.
     sealed_token: the user's encrypted token (`workflows.steps.user_token`).
     """
 
@@ -32,6 +33,7 @@ class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     overrides: tuple[str, ...] | None = None
     answered: bool = True
     sealed_token: str | None = None
+    starts_during_call: tuple[str, ...] = ()
 
 
 NO_PARAMS = NoParams()
