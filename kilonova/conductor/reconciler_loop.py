@@ -137,7 +137,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     Reconciler("stuck_servers", 60.0, find_stuck_servers, "servers with a task that nobody does"),
     Reconciler("timeouts", 60.0, find_action_timeouts, "builds, reboots and rescues that take too long"),
     Reconciler("deleted_servers", 60.0, find_soft_deleted_servers, "soft-deleted servers whose time is up"),
-    Reconciler("shelved_servers", 60.0, find_shelved_servers, "shelved servers that are to leave their host"),
+    Reconciler("shelved_servers", 60.0, find_shelved_servers, "shelved servers to offload, or images to protect"),
     Reconciler("migrations", 60.0, find_migrations, "unconfirmed resizes, evacuated guests, and stale migrations"),
     Reconciler("mappings", 60.0, find_instance_mappings, "servers that the API database does not know as they are"),
     Reconciler("quota_usage", 60.0, find_quota_usage, "projects whose usage is not the sum of their servers"),

@@ -18,6 +18,7 @@ from kilonova.takeover import records
 from kilonova.takeover.importing.neighbours import Neighbours
 from kilonova.takeover.importing.server_reading import SERVER_COLUMNS
 from tests.takeover.recorded_neighbours import RecordedNeighbours
+from tests.takeover.shelved_images import ProtectedImages
 
 CELLS = {"cell0": "nova_cell0", "cell1": "nova", "cell2": "nova_cell2"}
 OWN_DATABASES = ("api", *CELLS, "placement_copy")
@@ -38,12 +39,16 @@ connection = {cell}
 connection = {placement}
 """
 
+images = ProtectedImages()
+"""The image service of all commands. A test that looks at it replaces it."""
+
 
 def _run_offline(words, neighbours=None):
     connected = neighbours.connect() if neighbours else Neighbours()
     with (
         mock.patch.object(deployments, "connect_neighbours", return_value=connected),
         mock.patch.object(deployments, "connect_neutron", return_value=connected.neutron),
+        mock.patch.object(deployments, "connect_images", return_value=images),
     ):
         return main([str(word) for word in words])
 

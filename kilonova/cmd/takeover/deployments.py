@@ -14,6 +14,7 @@ from kilonova.cmd.support.service_process import BadConfiguration
 
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
+    from kilonova.clients.images import Images
     from kilonova.takeover.formats.interfaces import NeutronCache
     from kilonova.takeover.importing.neighbours import Neighbours
 
@@ -86,6 +87,14 @@ def connect_neutron(conf: Any) -> NeutronCache:
     from kilonova.wiring.service_users import ServiceUsers
 
     return NeutronCache(HttpNetwork(ServiceUsers(conf).create_client("neutron")))
+
+
+def connect_images(conf: Any) -> Images:
+    """Return Glance as Kilonova's service user sees it. Raises CredentialsUnusable."""
+    from kilonova.clients.images import HttpImages
+    from kilonova.wiring.service_users import ServiceUsers
+
+    return HttpImages(ServiceUsers(conf).create_client("glance"))
 
 
 def connect_neighbours(conf: Any) -> Neighbours:

@@ -100,6 +100,7 @@ def _export(arguments: argparse.Namespace) -> int:
         dry_run=arguments.dry_run,
         force=arguments.force,
         progress=ProgressPrinter(),
+        connect_images=partial(deployments.connect_images, ours),
     )
     with deployments.open_kilonova(ours) as cells:
         deployments.require_placement_choice(arguments, cells)

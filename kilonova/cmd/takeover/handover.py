@@ -78,6 +78,7 @@ def create_command(sides: Sides, **options: Any) -> Command:
         require_shared(connection)
     brokers = Brokers(sides.nova_conf, sides.conf, None, use_mappings=True)
     connect = partial(deployments.connect_neighbours, sides.conf)
+    options["connect_images"] = partial(deployments.connect_images, sides.conf)
     return Command(sides, brokers, connect, lambda line: print_notice(to_printable(line)), **options)
 
 

@@ -1,13 +1,17 @@
-"""Offloads servers that have been shelved for `[DEFAULT] shelved_offload_time` seconds."""
+"""Offloads servers that have been shelved for `[DEFAULT] shelved_offload_time` seconds, and protects their images."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
+from typing import Final
 
+from kilonova.cells.cell_databases import Cell
+from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import shelve
+from kilonova.compute.servers import shelve, shelved_images
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers.action_timeouts import get_owner_context
 from kilonova.conductor.reconcilers.findings import Finding
@@ -15,10 +19,53 @@ from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
+from kilonova.core.server import Server
 from kilonova.db.queries import reconciliation, servers
+
+_IMAGES_PER_RUN: Final = 100
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
+    """Yield the offloads that are due, and the unprotected images of servers that Nova or 0.3.0 has shelved."""
+    yield from _find_offloads(api, state)
+    for cell in api.cells:
+        yield from _find_unprotected(api, cell, state.facts.setdefault(f"checked {cell.uuid}", {}))
+
+
+def _find_unprotected(api: ApiContext, cell: Cell, checked: dict[str, int]) -> Iterator[Finding]:
+    """Look at the image of each shelved server once. checked: the row versions of those that are done."""
+    with cell.database.read() as connection:
+        versions = reconciliation.get_shelved_versions(connection)
+    for uuid in checked.keys() - versions.keys():
+        del checked[uuid]
+    due = [uuid for uuid, version in versions.items() if checked.get(uuid) != version][:_IMAGES_PER_RUN]
+    for server in servers.get_many(cell.database, due):
+        done = partial(checked.__setitem__, server.uuid, versions[server.uuid])
+        yield from isolate(f"Server {server.uuid}", _check_image(api, cell, server, done))
+
+
+def _check_image(api: ApiContext, cell: Cell, server: Server, done: Callable[[], None]) -> Iterator[Finding]:
+    image = server.system_metadata.get(shelve.SHELVED_IMAGE)
+
+    def protect() -> bool:
+        with cell.database.read() as connection:
+            now = reconciliation.get_server_states(connection, [server.uuid]).get(server.uuid)
+        if now is None or now.attended or now.deleted:  # its image may be deleted, or given to Nova
+            return False
+        with suppress(ImageNotFound):
+            shelved_images.protect(api.images, str(image))
+        done()
+        return True
+
+    with suppress(ImageNotFound):
+        if image and not api.images.show(image).get("protected"):
+            text = f"The image {image} with the root disk of shelved server {server.uuid} is protected from deletion"
+            yield Finding(f"protect {image}", text, protect, 0, routine=True)
+            return
+    done()
+
+
+def _find_offloads(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield an offload task for each shelved server that is due. Checks every `shelved_poll_interval` seconds."""
     offload_time, interval, now = (
         api.settings.shelved_offload_time,

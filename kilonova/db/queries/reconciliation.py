@@ -78,6 +78,7 @@ _RECLAIMABLE = (
     .limit(_CHUNK)
 )
 _SHELVED = sa.select(_I.uuid).where(_I.vm_state == "shelved", *_IDLE).order_by(_I.updated_at).limit(_CHUNK)
+_MAY_HAVE_IMAGE = sa.select(_I.uuid, _I.version).where(_I.vm_state.in_(("shelved", "shelved_offloaded")), *_IDLE)
 _SOFT_REBOOT = ("rebooting", "reboot_pending", "reboot_started")
 _LATE = sa.select(_I.uuid).where(_I.deleted == sa.false(), _IS_OURS).limit(_CHUNK)
 _BUILDING = _LATE.where(_I.vm_state == "building", _I.created_at < sa.bindparam("b_before"))
@@ -246,6 +247,11 @@ def list_reclaimable(connection: Connection, before: datetime) -> list[str]:
 def list_shelved(connection: Connection) -> list[str]:
     """Return the idle servers that are shelved but not offloaded, least recently updated first."""
     return list(connection.execute(_SHELVED).scalars())
+
+
+def get_shelved_versions(connection: Connection) -> dict[str, int]:
+    """Return the row version of each idle server that is shelved, whether or not it is offloaded."""
+    return {row[0]: row[1] for row in connection.execute(_MAY_HAVE_IMAGE)}
 
 
 OverdueQuery = Callable[[Connection, datetime], list[str]]

@@ -22,7 +22,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.urls import mask_password
 from kilonova.takeover import obstacles, records, snapshot, target
 from kilonova.takeover.activity import ActivityWatch
-from kilonova.takeover.exporting import api_export, placement_export, server_rows
+from kilonova.takeover.exporting import api_export, placement_export, server_rows, shelved_images
 from kilonova.takeover.exporting.destination import Destination
 from kilonova.takeover.exporting.host_export import HostExporter
 from kilonova.takeover.exporting.server_conversions import ServerConverter
@@ -55,6 +55,7 @@ class ExportOptions:
     placement: the URLs of Kilonova's Placement database and of the new one.
     bridge: `[neutron] ovs_bridge`.
     force: write also if there are obstacles, as a rehearsal.
+    connect_images: returns a client of the image service; None leaves the images of shelved servers protected.
     """
 
     nova: NovaUrls
@@ -65,6 +66,7 @@ class ExportOptions:
     dry_run: bool = False
     force: bool = False
     progress: Progress = lambda what, done, total: None
+    connect_images: shelved_images.ConnectImages | None = None
 
 
 def export(cells: Cells, options: ExportOptions) -> tuple[Report, bool]:
@@ -90,6 +92,7 @@ def export(cells: Cells, options: ExportOptions) -> tuple[Report, bool]:
         with cells.api.write() as connection:
             takeover.set_phase(connection, takeover.EXPORTED)
         report.obstacles += [replace(row, remedy=_REPEAT) for row in watch.finish_again()] if watch else []
+        shelved_images.unprotect(options.connect_images, run.shelved_images, report)
     return report, written
 
 
@@ -109,6 +112,7 @@ class _Export:
         self._cells, self._options, self._stack, self._report = cells, options, stack, report
         self._originals = (records.read_fact(cells.api, records.SOURCES) or {}).get("locations", [])
         self.destinations: list[Destination] = []
+        self.shelved_images: list[str] = []
 
     def copy(self) -> None:
         api, source = (
@@ -130,6 +134,7 @@ class _Export:
         api_export.copy_servers(source, self.destinations[0], cell_ids, converter)
         for cell in cells:
             cell.copy(converter)
+            self.shelved_images += cell.shelved_images
         if self._options.placement:
             ours, theirs = self._options.placement
             connection = self._stack.enter_context(external_database.open_for_writing(theirs))
@@ -189,6 +194,7 @@ class _CellExport:
         )
         self.hosts = HostExporter(source, destination, revision)
         self._servers = ServerExporter(self.hosts.node_ids, options.neutron, options.bridge)
+        self.shelved_images: list[str] = []
         self._numbers: dict[str, dict[int, str]] = {"instance_id_mappings": {}, "s3_images": {}}
 
     def copy(self, converter: ServerConverter) -> None:
@@ -208,6 +214,7 @@ class _CellExport:
     def _inspect(self, rows: Mapping[str, list[Row]], kept: dict[str, Any]) -> None:
         (instance,) = rows["instances"]
         self._report.copied["deleted servers" if instance["deleted"] else "servers"] += 1
+        self.shelved_images += shelved_images.list_images(instance)
         for uuid, number in get_ec2_ids(instance).items():  # a server from another cell may have a number that is taken
             self._numbers["instance_id_mappings" if uuid == instance["uuid"] else "s3_images"].setdefault(number, uuid)
         if not instance["deleted"]:

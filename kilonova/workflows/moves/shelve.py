@@ -12,13 +12,26 @@ import msgspec
 
 from kilonova.bus.guest_commands import CommandId, Destroy, Power, guest_destroy, guest_power
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import shelved_images
 from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, ShelveParams, build_offload_params
 from kilonova.core import clock, states
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Outcome, Run, Step, Workflow, Write, declare
+from kilonova.workflows.engine.step import (
+    NOTHING,
+    TRIES,
+    Done,
+    Failure,
+    Outcome,
+    Parked,
+    Run,
+    Step,
+    Workflow,
+    Write,
+    declare,
+)
 from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connect_destination import CONNECT
@@ -52,7 +65,7 @@ def shelve() -> Workflow[ShelveParams, ShelveState]:
         Step(
             "image",
             create_image,
-            lambda api, run: root_image.delete(api, run.params.image),
+            lambda api, run: shelved_images.delete(api.images, run.params.image),
             why="If the project may have no more images, the guest is not disturbed.",
             tries=TRIES,
         ),
@@ -71,9 +84,9 @@ def shelve() -> Workflow[ShelveParams, ShelveState]:
         ),
         Step(
             "upload",
-            root_image.upload(lambda run: run.params.image, lambda api, run: get_server(api, run).project_id),
+            upload,
             NOTHING,
-            why="A root disk that is a volume needs no image.",
+            why="The image is then protected from deletion. A root disk that is a volume needs no image.",
             task_state="shelving_image_uploading",
             tries=TRIES,
         ),
@@ -114,6 +127,17 @@ def create_image(api: ApiContext, run: ShelveRun) -> None:
     image = run.params.image
     if image is not None:
         root_image.create(api, run, image, f"{get_server(api, run).display_name[:247]}-shelved")
+
+
+_UPLOAD = root_image.upload(lambda run: run.params.image, lambda api, run: get_server(api, run).project_id)
+
+
+def upload(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
+    """Have the agent upload the root disk, and then protect the image."""
+    outcome: Outcome[ShelveState] = _UPLOAD(api, run)
+    if run.params.image and not isinstance(outcome, Parked):
+        shelved_images.protect(api.images, run.params.image)
+    return outcome
 
 
 def _build_power_off_request(api: ApiContext, run: ShelveRun, ticket: CommandId) -> Power:

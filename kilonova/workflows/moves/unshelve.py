@@ -9,6 +9,7 @@ from functools import partial
 
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import shelved_images
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE
 from kilonova.core import clock, states
@@ -35,7 +36,7 @@ from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, R
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host
 from kilonova.workflows.moves.sync_services import sync_if_lease_lost
-from kilonova.workflows.steps import guest_spec, root_image
+from kilonova.workflows.steps import guest_spec
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.preempt import wait_for_all_others
 
@@ -91,19 +92,19 @@ class ShelvedImageMissing(Conflict):
 
 
 def check_image(api: ApiContext, run: AnyRun) -> None:
-    """Raise ShelvedImageMissing if the image of the server's root disk no longer exists."""
+    """Raise ShelvedImageMissing if the image of the server's root disk no longer exists, and protect it otherwise."""
     image = get_server(api, run).system_metadata.get(SHELVED_IMAGE)
     try:
         if image:
-            api.images.show(image)
+            shelved_images.protect(api.images, image)
     except ImageNotFound:
         raise ShelvedImageMissing(image=image) from None
 
 
 def delete_image(api: ApiContext, server: Server) -> None:
-    """Delete the image of a shelved server, if it has one. An image that is protected or in use stays."""
+    """Delete a shelved server's image, if it has one. An image stays that its owner protects, or that is in use."""
     try:
-        root_image.delete(api, server.system_metadata.get(SHELVED_IMAGE))
+        shelved_images.delete(api.images, server.system_metadata.get(SHELVED_IMAGE))
     except (Conflict, Forbidden) as error:
         LOG.warning("The image of shelved server %s stays: %s", server.uuid, error.text)
 

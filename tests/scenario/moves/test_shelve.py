@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.databases import CloudDatabases
 from tests.scenario.move_helpers import act_and_wait, boot_with_volume, host_of, last_events, refusal
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, start_cloud
+from tests.support.compute_client import BASE
 from tests.support.resources import IMAGE, boot, create_aggregate, delete, volume, wait_for_volume_status
 from tests.support.waiting import wait_until
 
@@ -20,6 +22,27 @@ OFFLOADED = "SHELVED_OFFLOADED"
 
 def images(here: RunningCloud) -> list[Any]:
     return list(here.demo.get("/images?name=s-shelved", service=IMAGE)["images"])
+
+
+def set_protected(here: RunningCloud, protected: bool) -> None:
+    """Change the image as its owner would, and leave no trace of Kilonova's protection."""
+    (image,) = images(here)
+    patch = [{"op": "replace", "path": "/protected", "value": protected}]
+    patch += [{"op": "remove", "path": f"/{key}"} for key in image if key == "protected_while_shelved"]
+    kind = {"X-Auth-Token": here.demo.token, "Content-Type": "application/openstack-images-v2.1-json-patch"}
+    status, _, text = here.demo.transport.send(
+        "PATCH", f"{BASE}{IMAGE}/images/{image['id']}", kind, json.dumps(patch).encode()
+    )
+    assert status == 200, text
+
+
+def try_to_delete_image(here: RunningCloud) -> int:
+    return here.demo.status("DELETE", f"/images/{images(here)[0]['id']}", service=IMAGE)
+
+
+def delete_image(here: RunningCloud) -> None:
+    set_protected(here, False)
+    assert try_to_delete_image(here) == 204
 
 
 @pytest.mark.also_with_threads
@@ -93,14 +116,14 @@ def test_a_shelved_server_stays_on_its_host_until_it_is_offloaded(tmp_path: Path
         act_and_wait(here.demo, server, "pause", None, "PAUSED")
         act_and_wait(here.demo, server, "shelve", None, "SHELVED")
         assert OFFLOADED in refusal(here.demo.at("2.77"), 409, server, "unshelve", {"availability_zone": "nova"})
-        here.demo.ok("DELETE", f"/images/{images(here)[0]['id']}", service=IMAGE)
+        delete_image(here)
         act_and_wait(here.admin, server, "shelveOffload", None, "SHELVED")  # the host has the only root disk
         act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
         assert host_of(here, server) == host
 
         act_and_wait(here.demo, server, "shelve", None, "SHELVED")
         act_and_wait(here.admin, server, "shelveOffload", None, OFFLOADED)
-        here.demo.ok("DELETE", f"/images/{images(here)[0]['id']}", service=IMAGE)
+        delete_image(here)
         act_and_wait(here.demo, server, "unshelve", None, OFFLOADED)
         assert "of the shelved server is gone" in last_events(here, server)[-1][1]
         act_and_wait(here.admin, server, "os-resetState", {"state": "error"}, OFFLOADED)
@@ -125,3 +148,30 @@ def test_a_server_takes_events_while_it_is_unshelved(tmp_path: Path, monkeypatch
         monkeypatch.setattr(SimulatedDriver, "start", plug_and_spawn)
         act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
         assert codes == [422, 200]
+
+
+@pytest.mark.parametrize(("offload_time", "status"), [(0, OFFLOADED), (-1, "SHELVED")])
+def test_the_image_of_a_shelved_server_is_protected_until_it_is_not_needed(tmp_path, offload_time, status):
+    with start_cloud(tmp_path / "state", config=f"[DEFAULT]\nshelved_offload_time = {offload_time}\n") as here:
+        server = boot(here.demo)["id"]
+        act_and_wait(here.demo, server, "shelve", None, status)
+        assert try_to_delete_image(here) == 403
+
+        set_protected(here, False)  # as Nova and earlier releases leave it
+        here.admin.ok("POST", "/reconcilers/shelved_servers", {"reconcile": {}}, service="/scheduler")
+        assert try_to_delete_image(here) == 403
+        act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
+        assert images(here) == []
+
+        act_and_wait(here.demo, server, "shelve", None, status)
+        delete(here.demo, server)
+        wait_until(lambda: images(here) == [])
+
+
+def test_an_image_that_its_owner_protects_outlasts_the_unshelve(tmp_path):
+    with start_cloud(tmp_path / "state") as here:
+        server = boot(here.demo)["id"]
+        act_and_wait(here.demo, server, "shelve", None, OFFLOADED)
+        set_protected(here, True)
+        act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
+        assert try_to_delete_image(here) == 403

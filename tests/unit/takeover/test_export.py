@@ -2,9 +2,11 @@
 
 from datetime import datetime
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
+from kilonova.clients.rest import RemoteUnavailable
 from kilonova.db import api_schema
 from kilonova.db.queries import quotas, takeover
 from kilonova.sql.engine import Database
@@ -13,6 +15,7 @@ from kilonova.wiring import read_only
 from tests.deploy.temporary_databases import databases
 from tests.takeover import offline, recorded
 from tests.takeover.offline import OWN_DATABASES, Kilonova, Nova, run
+from tests.takeover.shelved_images import SHELVED_IMAGES, ProtectedImages
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("short_watch")]
 
@@ -139,3 +142,27 @@ def test_a_change_just_before_the_api_notices_the_export_is_reported(nova, kilon
     monkeypatch.setattr(takeover, "set_phase", change_and_set_phase)
     (obstacle,) = kilonova.export(new_nova, code=1)["obstacles"]
     assert ("flavors" in obstacle["problem"], "export again" in obstacle["remedy"]) == (True, True)
+
+
+def switch(nova, kilonova):
+    kilonova.copy(nova)
+    api = Database(kilonova.url_of("api"))
+    with api.write() as connection:
+        takeover.set_phase(connection, takeover.SWITCHED)
+    api.dispose()
+
+
+def test_an_export_unprotects_the_images_of_shelved_servers(nova, kilonova, new_nova, monkeypatch):
+    monkeypatch.setattr(offline, "images", images := ProtectedImages())
+    switch(nova, kilonova)
+    kilonova.export(new_nova, "--dry-run")
+    assert images.unprotected == set()
+    kilonova.export(new_nova)
+    assert images.unprotected >= {image for (image,) in nova.sql("nova", SHELVED_IMAGES)} != set()
+
+
+def test_an_outage_of_the_image_service_does_not_prevent_an_export(nova, kilonova, new_nova, monkeypatch):
+    monkeypatch.setattr(offline, "images", Mock(show=Mock(side_effect=RemoteUnavailable("It is down."))))
+    switch(nova, kilonova)
+    warnings = " ".join(kilonova.export(new_nova)["warnings"])
+    assert f"--unprotected {nova.sql('nova', SHELVED_IMAGES)[0][0]}" in warnings

@@ -20,7 +20,9 @@ from kilonova.takeover.gradual.handover.command import Command
 from kilonova.virt.libvirt.nova.host_report import HostReport
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from tests.support.waiting import wait_until
+from tests.takeover import offline
 from tests.takeover.gradual.offline_cloud import Killed, open_cloud
+from tests.takeover.shelved_images import SHELVED_IMAGES, ProtectedImages
 
 HOST, OTHER = "sim-0001", "sim-0002"
 NEW = "11111111-2222-3333-4444-555555555555"
@@ -296,3 +298,13 @@ def test_a_step_that_hangs_is_killed_with_its_children(tmp_path):
     with suppress(FileNotFoundError, ProcessLookupError):
         wait_until(lambda: ") Z " in Path(f"/proc/{failure.output[0]}/stat").read_text())
     assert "cannot be run" in host_command.run([str(tmp_path / "missing")], 1).result
+
+
+def test_shelved_servers_go_back_with_unprotected_images(cloud, monkeypatch):
+    monkeypatch.setattr(offline, "images", images := ProtectedImages())
+    cloud.hand_to("kilonova", "--hostless")
+    cloud.hand_to("nova", "--hostless", "--dry-run")
+    assert images.unprotected == set()
+    cloud.hand_to("nova", "--hostless")
+    offloaded = {image for (image,) in cloud.nova.sql("nova", f"{SHELVED_IMAGES} AND host IS NULL")}
+    assert images.unprotected >= offloaded != set()

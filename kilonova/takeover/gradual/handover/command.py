@@ -18,6 +18,7 @@ from kilonova.core.data_classes import dataclass
 from kilonova.sql.transient_errors import log_failure
 from kilonova.takeover import obstacle_kinds
 from kilonova.takeover.brokers import Brokers
+from kilonova.takeover.exporting.shelved_images import ConnectImages
 from kilonova.takeover.gradual import open_requests, state
 from kilonova.takeover.gradual.handover import host_command
 from kilonova.takeover.gradual.sides import Sides
@@ -54,6 +55,7 @@ class Command:
     say: prints a line of progress.
     timeout: seconds for each wait, and for each step on a host.
     overwrite: replace what Nova has changed in the rows of Kilonova's servers.
+    connect_images: returns a client of the image service; None leaves the images of shelved servers protected.
     """
 
     sides: Sides
@@ -64,6 +66,7 @@ class Command:
     dry_run: bool = False
     overwrite: bool = False
     report: Report = field(default_factory=Report)
+    connect_images: ConnectImages | None = None
     _holder: str = field(
         default_factory=lambda: f"process {os.getpid()} on {socket.gethostname()} {ids.new_secret_uuid()}"
     )

@@ -17,7 +17,7 @@ from kilonova.cells.cell_databases import Cell
 from kilonova.core import clock, owners
 from kilonova.db import api_schema, cell_schema
 from kilonova.takeover import obstacles, snapshot
-from kilonova.takeover.exporting import api_export, server_rows
+from kilonova.takeover.exporting import api_export, server_rows, shelved_images
 from kilonova.takeover.exporting.host_export import HostExporter
 from kilonova.takeover.exporting.server_conversions import ServerConverter
 from kilonova.takeover.exporting.server_export import ServerExporter
@@ -36,11 +36,13 @@ class Departure(NamedTuple):
 
     given: the servers for Nova, with those that Kilonova has archived.
     written: all whose rows in Nova are replaced.
+    images: those of the shelved servers for Nova.
     """
 
     given: set[str]
     written: set[str]
     report: Report
+    images: list[str]
 
 
 class _Plan(NamedTuple):
@@ -88,7 +90,8 @@ def run(command: Command, host: str, cell: Cell, *, side: str | None, records_on
             command.begin(host, f"writing {len(written)} servers to Nova, whose rows are saved in {path}")
             settling.add_written(command, host, cell, side, written)
             _write(cell, api, nova, new_api, new, plan)
-    return Departure(plan.given | (set() if records_only else set(plan.archived)), written | earlier, report)
+    images = [image for row in plan.instances if row["uuid"] in plan.given for image in shelved_images.list_images(row)]
+    return Departure(plan.given | (set() if records_only else set(plan.archived)), written | earlier, report, images)
 
 
 def _plan(

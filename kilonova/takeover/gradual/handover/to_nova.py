@@ -15,6 +15,7 @@ from kilonova.db.queries.workflows.journal_statements import HELD, LIVE
 from kilonova.sql.connection import Connection
 from kilonova.takeover import obstacle_kinds as kinds
 from kilonova.takeover import ownership, records
+from kilonova.takeover.exporting import shelved_images
 from kilonova.takeover.gradual import conflicts, state
 from kilonova.takeover.gradual.following import server_copy
 from kilonova.takeover.gradual.handover import departure, settling
@@ -79,6 +80,7 @@ def hand_back(command: Command, host: str, cell: Cell) -> None:
         ownership.set_host(connection, host, owners.NOVA)
         takeover.replace_set_aside(connection, host, {})
         _give(connection, done, marks)
+    shelved_images.unprotect(command.connect_images, done.images, command.report)
     _add_to_report(command, done)
 
 
@@ -97,6 +99,7 @@ def hand_back_hostless(command: Command) -> None:
         marks = _compute_marks(sides, cell, done)
         with sides.lock(cell.database) as connection:
             _give(connection, done, marks)
+        shelved_images.unprotect(command.connect_images, done.images, command.report)
         server_copy.refresh(sides, done.given)
         _add_to_report(command, done)
 
