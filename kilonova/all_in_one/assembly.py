@@ -43,6 +43,7 @@ from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
 from kilonova.http.policy import Policy
 from kilonova.http.transport import RoutedTransport, WsgiTransport
+from kilonova.lab.lab_context import LabContext
 from kilonova.lab.reset_and_snapshot_protocols import CloudControls
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
@@ -55,7 +56,7 @@ from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.wiring.api_context import create_api_context
-from kilonova.wiring.conductor_assembly import ConductorCore, create_conductor, create_host_monitor
+from kilonova.wiring.conductor_assembly import ConductorCore, create_conductor, create_fencing, create_host_monitor
 from kilonova.wiring.consoleproxy import create_console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
@@ -147,7 +148,9 @@ def assemble(
     lab = create_lab(settings, api, agent, directory, controls)
     apps |= create_lab_apps(lab, embedded)
     consoles, fencing = create_console_proxy(conf, api), lab.faults.fencing if lab else None
-    conductor = _create_conductor(conf, settings, api, directory, cell1, process_meters, in_order)
+    conductor = _create_conductor(
+        conf, settings, _add_host_check(conf, api, lab), directory, cell1, process_meters, in_order
+    )
     parts = [
         api.notifications,
         *create_scheduler(conf, cells, bus, clients, api.notifications, conf.host, process_meters).parts,
@@ -167,6 +170,12 @@ def assemble(
     root.app = mount_apps(apps, lambda: cloud.ready, base_url=settings.base_url)
     root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings, clients)
     return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts, list(agent.hosts))
+
+
+def _add_host_check(conf: Any, api: ApiContext, lab: LabContext | None) -> ApiContext:
+    """Return the context of the conductor, which checks a host before an evacuation."""
+    check = create_fencing(conf).check if lab is None or conf.ha.fencing_file else lab.faults.check_host
+    return replace(api, check_host=check)
 
 
 def _create_conductor(

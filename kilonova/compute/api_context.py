@@ -11,6 +11,7 @@ from kilonova.bus.notifications import Notifications
 from kilonova.cells.cell_databases import API, Cells
 from kilonova.clients.accelerators import Accelerators
 from kilonova.clients.baremetal import BareMetal
+from kilonova.clients.fencing import FencingFailed
 from kilonova.clients.identity import Identity
 from kilonova.clients.images import Images
 from kilonova.clients.network import Network
@@ -33,6 +34,10 @@ _API_JOURNAL = get_tables(api_schema.metadata)
 _CELL_JOURNAL = get_tables(cell_schema.metadata)
 
 
+def _refuse_check(_host: str, _address: str | None) -> str | None:
+    raise FencingFailed(reason="This process checks no hosts.")
+
+
 @dataclass(frozen=True)
 class ApiContext:
     """The dependencies of API operations, workflow steps and reconcilers; one object per process.
@@ -44,6 +49,7 @@ class ApiContext:
     journals: names of the databases whose workflows this process runs; None for all.
     call_all: makes calls to other services that do not depend on each other. Only one may use the workflow's run.
     way_back: what the API refuses so that the cloud can be given back to Nova.
+    check_host: like `Fencing.check`. Only conductors reach the hosts for that.
     """
 
     cells: Cells
@@ -65,6 +71,7 @@ class ApiContext:
     port_batches: PortBatches = field(default_factory=PortBatches)
     call_all: CallAll = in_turn
     way_back: WayBackCache = field(default_factory=WayBackCache)
+    check_host: Callable[[str, str | None], str | None] = _refuse_check
 
     def databases(self) -> Sequence[str]:
         """Return the names of the databases whose workflows this process runs."""

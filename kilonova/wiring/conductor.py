@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -19,7 +20,7 @@ from kilonova.db.queries import cell_mappings, takeover
 from kilonova.db.schema_sync import require_cell
 from kilonova.sql import denormalized_table_checks
 from kilonova.wiring.broker import build_broker_check
-from kilonova.wiring.conductor_assembly import create_conductor, create_host_monitor
+from kilonova.wiring.conductor_assembly import create_conductor, create_fencing, create_host_monitor
 from kilonova.wiring.database_checks import build_database_check
 from kilonova.wiring.metrics import create_conductor_meters
 from kilonova.wiring.monitoring import Monitor
@@ -57,6 +58,8 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
         shared.close()
         raise
     api, directory = shared.create_api_context(journals)
+    if cell is not None:
+        api = replace(api, check_host=create_fencing(conf).check)
     meters = create_conductor_meters(conf)
     conductor = create_conductor(conf, api, directory, conductor_name, cell, meters=meters)
     parts = [Part(shared.bus.connect, shared.disconnect), shared.notifier, RoleCheck(shared.users)]

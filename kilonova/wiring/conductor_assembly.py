@@ -147,10 +147,14 @@ def create_host_monitor(
     conf: Any, api: ApiContext, cell: str, meters: Meters, default: Fencing | None = None
 ) -> PeriodicTasks:
     """Create the monitor of a cell's hosts. default: used if `[ha] fencing_file` is not set. Raises ConfigError."""
+    return HostMonitor(api, cell, create_fencing(conf, default), MonitorSettings.from_conf(conf), meters).periodic
+
+
+def create_fencing(conf: Any, default: Fencing | None = None) -> Fencing:
+    """Create the access to hosts. default: used if `[ha] fencing_file` is not set. Raises ConfigError."""
     from_file = read_settings(FileFencing, conf)
     try:
         from_file.load()
     except FencingFailed as error:
         raise ConfigError(error.text) from None
-    fencing = from_file if from_file.path or default is None else default
-    return HostMonitor(api, cell, fencing, MonitorSettings.from_conf(conf), meters).periodic
+    return from_file if from_file.path or default is None else default

@@ -35,7 +35,7 @@ def test_problems_are_summed_up_and_lead_to_their_servers(page: Page, cloud: Clo
     lost = len(find_servers(cloud, f"host={DOWN}"))
     down, drained = f"1 host down {DOWN} ({lost} servers)", f"1 host in maintenance {DRAINED}"
     expect(page.get_by_role("region", name="Problems").get_by_role("listitem")).to_have_text(
-        [down, "2 servers in ERROR", drained, "1 active fault agent-silent"]
+        [down, "2 servers in ERROR", drained, "1 active fault host-unreachable"]
     )
     expect(page.locator(f"#host-{DOWN} .badge.bad")).to_have_text("down")
     expect(page.locator(f"#host-{DRAINED} .badge.warn")).to_have_text("maintenance")

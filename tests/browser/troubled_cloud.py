@@ -22,7 +22,7 @@ def fill(cloud: Cloud) -> None:
     _add_servers(cloud, *_add_networks(cloud))
     cloud.call("POST", f"scheduler/hosts/{DRAINED}/batch", {"batch": {"kind": "drain", "parallel": 5}})
     wait_until(lambda: cloud.call("GET", f"scheduler/hosts/{DRAINED}/batch")["batch"]["status"] == "done", SECONDS)
-    cloud.call("POST", "lab/faults", {"fault": {"kind": "agent-silent", "host": DOWN}})
+    cloud.call("POST", "lab/faults", {"fault": {"kind": "host-unreachable", "host": DOWN}})
     wait_until(lambda: cloud.call("GET", "scheduler/problems")["problems"]["hosts_down"] == 1, SECONDS)
 
 

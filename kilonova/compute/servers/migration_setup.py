@@ -63,6 +63,7 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     excluded_hosts: hosts that the server must not get.
     keeps_protection: prefer the hosts on which the server stays protected against host failures.
     failed_hosts: hosts on which the members of the server's affinity group do not count.
+    checks_source: for an evacuation, the host was not forced down, so it must be found to be off.
     """
 
     migration: str = ""
@@ -83,6 +84,7 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     excluded_hosts: tuple[str, ...] = ()
     keeps_protection: bool = False
     failed_hosts: tuple[str, ...] = ()
+    checks_source: bool = False
 
 
 class ChangeCell(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@ OPTS = (
     cfg.ListOpt(
         "check_ports", item_type=types.Port(min=1), default=[16514, 16509, 22],
         help="TCP ports to which a conductor connects when a host has stopped reporting. If the host accepts or "
-        "refuses a connection, it is not fenced.",
+        "refuses a connection, it is neither fenced nor, unless it is forced down, evacuated.",
     ),
     cfg.FloatOpt("check_timeout", default=3.0, min=0.1, help="Seconds for which that check waits for a response."),
     cfg.FloatOpt("fence_timeout", default=60.0, min=0.1, help="Seconds after which a fence agent is killed."),

@@ -71,6 +71,11 @@ class FaultInjector:
         self.active.clear()
         self._apply()
 
+    def check_host(self, host: str, address: str | None) -> str | None:
+        """Return how a host responds, or None. One that the cloud no longer has, or that is fenced, is off."""
+        is_off = host not in self._agent.hosts or host in self._fenced
+        return None if is_off else self.fencing.check(host, address)
+
     def _power_off(self, host: str) -> None:
         self._agent.stop_all_guests(host)
         with self._lock:

@@ -128,11 +128,14 @@ HOST_FULL: Final = FaultKind(
     "host-full", "A host has no room for more servers.", "The memory and disk of {host} are full.", (_ANY_HOST,)
 )
 AGENT_SILENT: Final = FaultKind(
-    "agent-silent", "The agent of a host falls silent: the host is down.", "The agent of {host} is silent.", (_HOST,)
+    "agent-silent",
+    "The agent of a host falls silent: its service is down, but the host responds to checks.",
+    "The agent of {host} is silent.",
+    (_HOST,),
 )
 HOST_UNREACHABLE: Final = FaultKind(
     "host-unreachable",
-    "A host is down, and does not respond to checks either: high availability fences it.",
+    "A host is down, and does not respond to checks either: it can be evacuated, or is fenced.",
     "Host {host} is unreachable, and its fence device {fencing}.",
     (_HOST, _FENCING),
 )

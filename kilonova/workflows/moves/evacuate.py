@@ -13,6 +13,7 @@ from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.ha import protection
+from kilonova.compute.servers import evacuation_check
 from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict
@@ -54,7 +55,13 @@ def evacuate() -> Workflow[Move, MoveState]:
     """Rebuild a server on another host because its host is down. After a failure it is on the old host."""
     steps = (
         replace(SETTLE, notifies=("evacuate",)),
-        Step("check", check_host, NOTHING, why="A live migration may have saved the guest meanwhile.", tries=TRIES),
+        Step(
+            "check",
+            check_host,
+            NOTHING,
+            why="A live migration may have saved the guest meanwhile. A host that is only silent may still run it.",
+            tries=TRIES,
+        ),
         SCHEDULE,
         mark_rebuild_start(
             Step(
@@ -97,11 +104,14 @@ class AlreadyMigrated(Conflict):
 
 
 def check_host(api: ApiContext, run: MoveRun) -> None:
-    """Raise AlreadyMigrated if the server is no longer on the host that is being evacuated."""
-    with api.cells.database(run.database).read() as connection:
+    """Raise AlreadyMigrated if the server has left the host, and HostMayRunGuest unless that is known to be off."""
+    database = api.cells.database(run.database)
+    with database.read() as connection:
         migration = migrations.get(connection, run.params.migration)
     if migration is not None and migration.source_compute != get_source_host(run):
         raise AlreadyMigrated
+    if run.params.checks_source:
+        evacuation_check.require_off(api, database, get_source_host(run) or "")
 
 
 def _build_power_off_request(_api: ApiContext, _run: MoveRun, ticket: CommandId) -> Power:
@@ -157,11 +167,12 @@ def on_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
 def on_failed(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Set the server to ERROR after a failed evacuation, so that it can be evacuated again.
 
-    The server keeps its state if the evacuation was cancelled or unnecessary, or a forced host could not be claimed.
-    So it does in a host's recovery, which leaves it as it would be without the attempt.
+    The server keeps its state if the evacuation was cancelled, unnecessary or unsafe, or a forced host could not be
+    claimed. So it does in a host's recovery, which leaves it as it would be without the attempt.
     """
     unscheduled = not run.state.selections
-    keeps_state = failure.code in ("cancelled", AlreadyMigrated.code) or (unscheduled and run.params.forced)
+    harmless = ("cancelled", AlreadyMigrated.code, evacuation_check.HostMayRunGuest.code)
+    keeps_state = failure.code in harmless or (unscheduled and run.params.forced)
     values: dict[str, Any] = {} if keeps_state else {"vm_state": states.ERROR}
     if not keeps_state and run.order.row == protection.ACTION.name:
         values = _get_state_without_attempt(api, run)

@@ -158,7 +158,7 @@ def test_a_full_host_gets_no_servers_and_its_servers_can_leave(cloud: RunningClo
 def test_an_unreachable_host_is_down_and_its_servers_can_be_evacuated(cloud: RunningCloud) -> None:
     server = boot(cloud.demo)["id"]
     silent = shown(cloud, server)[HOST]
-    add_fault(cloud, "agent-silent", host=silent)
+    add_fault(cloud, "host-unreachable", host=silent)
     assert down_hosts(cloud) == [silent]
     cloud.admin.at("2.29").ok("POST", f"/servers/{server}/action", {"evacuate": {}})
     assert wait_for_status(cloud.admin, server, "ACTIVE")[HOST] != silent

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import sqlalchemy as sa
@@ -15,7 +17,7 @@ from kilonova.core.errors import Unavailable
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.migrate import DatabaseEmpty, DatabaseNewer, DatabaseOlder
-from kilonova.wiring import region_connections
+from kilonova.wiring import conductor, region_connections
 from kilonova.wiring.conductor import CellZeroMissing, create_conductor_service
 
 
@@ -86,3 +88,16 @@ def test_tables_that_lack_a_revision_are_waited_for(conf: Path, monkeypatch: pyt
     with pytest.raises(DatabaseOlder, match=f"at revision {known[-1]} and not at 9998 yet"):
         start(conf)
     assert issubclass(DatabaseOlder, Unavailable)
+
+
+@pytest.mark.integration
+def test_a_conductor_without_a_fencing_file_checks_hosts_for_evacuations(conf, monkeypatch):
+    run("db", "sync", "--api", conf=conf)
+    run("cell", "create_cell", "--name", "cell1", conf=conf)
+    run("cell", "map_cell0", conf=conf)
+    run("db", "sync", conf=conf)
+    monkeypatch.setattr(conductor, "create_conductor", create := Mock(wraps=conductor.create_conductor))
+    with socket.create_server(("127.0.0.1", 0)) as host:
+        conf.write_text(f"{conf.read_text()}[ha]\ncheck_ports = {host.getsockname()[1]}\n")
+        start(conf).stop()
+        assert "responds" in create.call_args.args[1].check_host("host", "127.0.0.1")
