@@ -14,7 +14,7 @@ from kilonova.core.errors import Forbidden
 
 LOG = logging.getLogger(__name__)
 
-_MARK: Final = "protected_while_shelved"
+MARK: Final = "protected_while_shelved"
 """Its value is the image's id, because snapshots inherit the properties of their server's image."""
 
 
@@ -22,7 +22,7 @@ def protect(images: Images, image: str) -> None:
     """Protect an image, unless it is protected. A refusal is only logged. Raises ImageNotFound or Unavailable."""
     if not images.show(image).get("protected"):
         try:
-            images.update(image, {"protected": True, _MARK: image})
+            images.update(image, {"protected": True, MARK: image})
         except Forbidden as error:
             LOG.warning("The image %s of a shelved server cannot be protected: %s", image, error.text)
 
@@ -30,8 +30,8 @@ def protect(images: Images, image: str) -> None:
 def unprotect(images: Images, image: str) -> None:
     """Undo `protect`, if the image still exists. Raises Forbidden, ImageConflict or Unavailable."""
     with suppress(ImageNotFound):
-        if images.show(image).get(_MARK) == image:
-            images.update(image, {"protected": False}, remove=[_MARK])
+        if images.show(image).get(MARK) == image:
+            images.update(image, {"protected": False}, remove=[MARK])
 
 
 def delete(images: Images, image: str | None) -> None:

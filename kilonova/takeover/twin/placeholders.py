@@ -6,6 +6,7 @@ import io
 from pathlib import Path
 from typing import Final
 
+from kilonova.compute.servers import shelved_images
 from kilonova.compute.servers.shelve import SHELVED_IMAGE
 from kilonova.core import clock, ids, json
 from kilonova.core.server import OWNER_PROJECT_NAME
@@ -62,7 +63,9 @@ class ImageWriter:
         image = json.loads(specs[0]["spec"]).get("image", {}) if specs else {}
         self._add(instance["image_ref"] or image.get("id"), image, image.get("owner"), "public")
         snapshot = image | {"name": f"{instance['display_name'][:240]}-shelved"}
-        self._add(instance["system_metadata"].get(SHELVED_IMAGE), snapshot, instance["project_id"], "private")
+        shelved = instance["system_metadata"].get(SHELVED_IMAGE)
+        snapshot |= {"protected": True, "properties": image.get("properties", {}) | {shelved_images.MARK: shelved}}
+        self._add(shelved, snapshot, instance["project_id"], "private")
 
     def _add(self, key: str | None, image: Row, owner: str | None, visibility: str) -> None:
         if not key or not ids.is_uuid_like(key) or (key := ids.canonical_uuid(key)) in self.created:
@@ -70,7 +73,7 @@ class ImageWriter:
         self.created.add(key)
         body = {"id": key, "visibility": visibility, "disk_format": "qcow2", "description": _DESCRIPTION}
         row = images.build_image_row(body, owner) | {"status": "saving"}
-        row |= {name: image[name] for name in ("name", "min_disk", "min_ram") if name in image}
+        row |= {name: image[name] for name in ("name", "min_disk", "min_ram", "protected") if name in image}
         row["properties"] |= image.get("properties", {})
         row["container_format"] = image.get("container_format", "bare")
         with self._api.database.write() as connection:
