@@ -6,7 +6,7 @@ host and server that the command names, and must not know how results are sent.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -136,13 +136,13 @@ def _get_choices(driver: Driver, host: str, server: str) -> dict[str, str]:
     return {}
 
 
-def _list_volumes(driver: Driver, host: str, server: str) -> tuple[str, ...] | None:
+def _list_devices(driver: Driver, host: str, server: str) -> tuple[tuple[str, ...] | None, tuple[str, ...] | None]:
+    """Return the ids of a guest's volumes and those of its ports; None if the driver does not tell."""
     with suppress(GuestNotFound):
         if offers(driver, StoredSpecs):
-            return tuple(
-                disk.volume_id for disk in need(driver, StoredSpecs).spec(host, server).disks if disk.volume_id
-            )
-    return None
+            spec = need(driver, StoredSpecs).spec(host, server)
+            return tuple(disk.volume_id for disk in spec.disks if disk.volume_id), tuple(vif.id for vif in spec.vifs)
+    return None, None
 
 
 def _build_spawn_result(driver: Driver, host: str, started: GuestState, guest: GuestSpec) -> Result:
@@ -430,7 +430,7 @@ def list_guests(
     by_host = {}
     for host in filter(reachable.__contains__, request.hosts):
         with suppress(HypervisorUnreachable):
-            by_host[host] = lifecycle.guests(host)
+            by_host[host] = _find_guest(lifecycle, host, request.volumes_of) if request.only else lifecycle.guests(host)
     listed = [(host, guest) for host, guests in by_host.items() for guest in guests]
     last_workflows = handled([guest.server for _, guest in listed])
     guests = tuple(
@@ -441,9 +441,17 @@ def list_guests(
             guest.server in last_workflows,
             last_workflows.get(guest.server, 0),
             _get_choices(driver, host, guest.server) if request.choices else {},
-            _list_volumes(driver, host, guest.server) if guest.server == request.volumes_of else None,
+            *(_list_devices(driver, host, guest.server) if guest.server == request.volumes_of else (None, None)),
         )
         for host, guest in listed
     )
     guests = tuple(guest_versions.describe(driver, one) if one.server == request.resize_of else one for one in guests)
     return Guests(guests, tuple(by_host))
+
+
+def _find_guest(lifecycle: Lifecycle, host: str, server: str) -> Sequence[GuestState]:
+    """Return a server's guest as `Lifecycle.guests` lists it, which includes one that has only its files."""
+    try:
+        return [lifecycle.guest(host, server)]
+    except GuestNotFound:
+        return [guest for guest in lifecycle.guests(host) if guest.server == server]

@@ -27,6 +27,7 @@ from kilonova.agent.claims import Claims
 from kilonova.agent.commands import COMMANDS, Command, CommandUnfinished
 from kilonova.agent.overtaken_power import OvertakenPowerCommands
 from kilonova.agent.persistent_state import AgentState
+from kilonova.agent.record_checks import CommandDropped
 from kilonova.bus import calls
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId, guest_power, guest_reboot
@@ -164,7 +165,7 @@ class Dispatcher:
             return
         with self._lock:
             repeated = ticket.id in self._in_flight
-            self._in_flight[ticket.id] = ticket  # the report goes out under the newest epoch
+            self._in_flight[ticket.id] = _strip(ticket)  # the report goes out under the newest epoch
             if repeated:
                 return
             queue = self._add_to_queue(job)
@@ -190,7 +191,7 @@ class Dispatcher:
         ticket: CommandId = job.asked.ticket
         LOG.warning("Command %s for server %s belongs to an overridden workflow", ticket.id, ticket.server)
         text = "The host has already carried out a later action on this server. The database may have been restored."
-        report = CommandReport(ticket, False, error_code=calls.WORKFLOW_OVERRIDDEN, error=text, retriable=False)
+        report = CommandReport(_strip(ticket), False, error_code=calls.WORKFLOW_OVERRIDDEN, error=text, retriable=False)
         self._report(report, job.ctx)
 
     def _create_queue(self, job: _Job, passed: _ServerQueue | None) -> _ServerQueue:
@@ -303,6 +304,8 @@ class Dispatcher:
                 LOG.warning("Command %s for server %s is skipped: it was overtaken", ticket.id, ticket.server)
         except TryAgain as error:
             return error
+        except CommandDropped:
+            LOG.warning("Command %s is dropped: the database has yet to catch up with this agent", ticket.id)
         except Exception:
             LOG.exception("Command %s could not be recorded", ticket.id)  # not reported either: it will be sent again
         with self._lock:
@@ -313,7 +316,7 @@ class Dispatcher:
         return None
 
     def _execute(self, job: _Job) -> CommandReport:
-        ticket: CommandId = job.asked.ticket
+        ticket = _strip(job.asked.ticket)
         spent: phases.Phases = {}
         attributes = {"kilonova.server.id": ticket.server, "kilonova.host": ticket.host}
         span = tracing.start_span(f"command {job.command.row.name}", job.ctx.traceparent, attributes)
@@ -321,7 +324,7 @@ class Dispatcher:
             with span, phases.collected(spent):
                 report = CommandReport(ticket, True, job.command.run(self._driver, self._claims, job.asked))
             LOG.info("%s of server %s on %s done", job.command.row.name, ticket.server, ticket.host)
-        except TryAgain:
+        except (TryAgain, CommandDropped):
             raise
         except KilonovaError as error:
             LOG.warning("Command %s for server %s on %s failed: %s", ticket.id, ticket.server, ticket.host, error.text)
@@ -347,3 +350,8 @@ class Dispatcher:
                 self._report(report, ctx)
                 return
             LOG.warning("Failed to report command %s; will report when it is resent: %s", report.ticket.id, error.text)
+
+
+def _strip(ticket: CommandId) -> CommandId:
+    """Return a ticket in the form that a report has."""
+    return msgspec.structs.replace(ticket, stamp=None, record=b"")

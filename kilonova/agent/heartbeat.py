@@ -16,6 +16,7 @@ from functools import partial
 from typing import Final
 
 from kilonova.agent.evacuated_guests import EvacuatedGuests
+from kilonova.agent.record_checks import RecordChecks
 from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply
 from kilonova.bus.interface import Bus
@@ -63,7 +64,10 @@ class Replies:
 class Heartbeat:
     """The heartbeat of an agent process. One thread calls `send`; the other methods are for any thread."""
 
-    def __init__(self, agent: str, epoch: int, bus: Bus, evacuated: EvacuatedGuests, hooks: HeartbeatHooks) -> None:
+    def __init__(
+        self, agent: str, epoch: int, bus: Bus, evacuated: EvacuatedGuests, records: RecordChecks, hooks: HeartbeatHooks
+    ) -> None:
+        self._records = records
         self._agent, self._epoch, self._bus, self._evacuated, self._hooks = agent, epoch, bus, evacuated, hooks
         self._lock = threading.Lock()
         self._replies: Replies | None = None
@@ -128,18 +132,19 @@ class Heartbeat:
         silent, in_hand = tuple(sorted(faults)) if ask else None, hooks.list_in_flight()
         names = hooks.hosts if self._is_first else None
         self._evacuated.begin_heartbeat()
-        reply = self._call(
-            AgentHeartbeat(
-                self._agent, self._epoch, len(hooks.hosts), in_hand, ask, self._is_first, silent, dict(faults), names
-            )
-        )
+        is_resumed, beat = awaited or self._records.is_awaited, self._records.begin_heartbeat()
+        state = len(hooks.hosts), in_hand, ask, self._is_first, silent, dict(faults), names
+        reply = self._call(AgentHeartbeat(self._agent, self._epoch, *state, *beat))
+        self._records.update(beat, reply)
         self._is_first, self.acknowledged_at = False, clock.monotonic()
-        if ask or reply.evacuated:
+        if reply.outdated:  # it names no evacuated servers, so the next heartbeat asks again
+            self._ask_at = clock.monotonic()
+        elif ask or reply.evacuated:
             self._evacuated.update(reply.evacuated)
         self._keep(reply, ask=ask)
         if reply.evacuated:
             hooks.wake("evacuated")
-        if awaited:
+        if is_resumed or self._records.is_awaited:
             hooks.wake("resume")
         hooks.wake("report")
 

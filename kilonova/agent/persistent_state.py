@@ -1,7 +1,8 @@
 """The state that an agent keeps across restarts, in one SQLite file in the state directory.
 
 It holds the agent's epoch (which rises at each start), the newest ownership epoch of each workflow, command results,
-and hashes of the host reports sent. This module knows neither driver nor bus; the hypervisor stores the guests.
+the saved records of servers, and hashes of the host reports sent. This module knows neither driver nor bus; the
+hypervisor stores the guests.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from kilonova.agent import saved_records
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId
 from kilonova.core import clock, ids
@@ -54,7 +56,8 @@ class AgentState:
     def __init__(self, directory: str | Path, synchronous: str = "full") -> None:
         self._path = path = Path(directory) / FILE_NAME
         path.parent.mkdir(parents=True, exist_ok=True)
-        self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
+        self._file = LocalStore(path, _SCHEMA + saved_records.SCHEMA, synchronous, version=FORMAT)
+        self.records = saved_records.SavedRecords(self._file)
 
     def start_epoch(self) -> int:
         """Store and return a number that identifies this start of the agent (its epoch).
@@ -94,6 +97,14 @@ class AgentState:
         """Store a value under a name in the key-value table."""
         with self._file.connection() as db:
             db.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+    def get_stored_beat(self) -> int:
+        """Return the number of the last heartbeat that a database is known to have stored."""
+        return int(self.get_value("stored_beat") or 0)
+
+    def set_stored_beat(self, number: int) -> None:
+        """Store the number of the last heartbeat that a database has stored."""
+        self.set_value("stored_beat", str(number))
 
     # -- fencing and finished commands
 
@@ -145,7 +156,8 @@ class AgentState:
         Used for `Guest.last_workflow`. Omits servers that have had no command, or whose records were pruned.
         """
         with self._file.connection() as db:
-            known = dict(db.execute("SELECT server, max(number) FROM fences GROUP BY server").fetchall())
+            one, values = ("WHERE server = ?", tuple(servers)) if len(servers) == 1 else ("", ())
+            known = dict(db.execute(f"SELECT server, max(number) FROM fences {one} GROUP BY server", values).fetchall())
         return {server: known[server] for server in servers if server in known}
 
     def get_result(self, command_id: str) -> CommandReport | None:
@@ -161,10 +173,14 @@ class AgentState:
             db.execute(sql, (report.ticket.id, _encode(report)))
 
     def prune(self, keep: int = KEPT_COMMANDS) -> None:
-        """Delete all but the newest `keep` stored command results and workflow ownership epochs."""
+        """Delete all but the newest `keep` stored command results and workflow ownership epochs.
+
+        The result of a saved record's command stays, because a restore sends that command again.
+        """
         with self._file.connection() as db:
-            for table in ("verbs", "fences"):
-                db.execute(f"DELETE FROM {table} WHERE number <= (SELECT max(number) FROM {table}) - ?", (keep,))
+            for table, more in (("verbs", "AND id NOT IN (SELECT command FROM records)"), ("fences", "")):
+                old = f"number <= (SELECT max(number) FROM {table}) - ?"
+                db.execute(f"DELETE FROM {table} WHERE {old} {more}", (keep,))
 
     # -- fingerprints of host reports and resource providers
 

@@ -37,6 +37,7 @@ from kilonova.agent.key_checks import KeyChecks
 from kilonova.agent.live_migration import LiveMigrations
 from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.power_state_sync import PowerStateReporter
+from kilonova.agent.record_keeper import RecordKeeper
 from kilonova.agent.reports import Reporter, ReportResult
 from kilonova.agent.resource_tracker import FIRST_BATCH_SIZE, Providers, ResourceTracker
 from kilonova.agent.settings import AgentSettings
@@ -134,6 +135,7 @@ class Agent:
         )
         self._changes = PowerStateReporter(bus, driver, lambda: self._periodic.run_soon("changes"))
         self._evacuated = EvacuatedGuests(driver, lambda: self._periodic.run_soon("beat"))
+        self._records = RecordKeeper(driver, self._state, self.epoch, lambda: self._periodic.run_soon("beat"))
         self._image_caching = ImagePrecacher(driver)
         self._migrations = LiveMigrations(bus, settings, lambda seconds: self._periodic.run_soon("resume", seconds))
         hooks = HeartbeatHooks(
@@ -143,7 +145,7 @@ class Agent:
             wake=lambda task: self._periodic.run_soon(task),
             on_superseded=self._stop_accepting,
         )
-        self._heartbeat = Heartbeat(agent_id, self.epoch, bus, self._evacuated, hooks)
+        self._heartbeat = Heartbeat(agent_id, self.epoch, bus, self._evacuated, self._records.checks, hooks)
         self._periodic = PeriodicTasks(self._build_tasks(), log_failure)
         self._registered = threading.Event()
         self._all_queued = False  # for the tracker
@@ -168,6 +170,7 @@ class Agent:
             **self._dispatcher.build_handlers(
                 replace(command, run=partial(self._run, command)) for command in commands
             ),
+            **self._records.handlers(),
             steer_migration.name: self._migrations.steer,
             choose_port_devices.name: lambda _ctx, request: self._claims.choose_port_devices(request),
             calls.cache_images.name: self._cache_images,
@@ -275,10 +278,13 @@ class Agent:
     # -- handlers
 
     def _run(self, command: Command, driver: Driver, claims: Claims, request: Any) -> Result:
+        if (skipped := self._records.admit(command, request.ticket)) is not None:
+            return skipped
         self._evacuated.check(command.row, request)
         if seconds := self._before(command.row.name, request):
             self._periodic.run_soon("resume", seconds)
             raise CommandUnfinished
+        self._records.save(command, request.ticket)
         return command.run(driver, claims, self._key_checks.prepare(driver, request))
 
     def _get_console_output(self, _ctx: Context, request: GetConsoleOutput) -> ConsoleText:
@@ -301,12 +307,14 @@ class Agent:
         return Connector(dict(connector), self._settings.my_shared_fs_storage_ip)
 
     def _list_guests(self, _ctx: Context, request: ListGuests) -> Guests:
-        return list_guests(self._driver, request, self._state.get_last_workflows, self._health.list_silent())
+        listed = list_guests(self._driver, request, self._state.get_last_workflows, self._health.list_silent())
+        return Guests(tuple(map(self._records.add_stamp, listed.guests)), listed.hosts) if request.only else listed
 
     def _remove_guests(self, _ctx: Context, request: RemoveGuests) -> None:
         for guest in self._filter_unchanged(request.guests):
             LOG.warning("Guest %s on host %s is removed: its server is not on this host", guest.server, guest.host)
             need(self._driver, Lifecycle).remove(guest.host, guest.server, ())
+            self._state.records.set_kept(guest.server, guest.host, kept=False)
             self._on_usage_changed(guest.host)
 
     def _stop_guests(self, _ctx: Context, request: StopGuests) -> None:
@@ -320,6 +328,8 @@ class Agent:
         guests: entries from an earlier reply to `ListGuests`. A request to stop or remove any other guest is out of
         date.
         """
+        if self._records.checks.is_outdated:
+            return []
         now = self._state.get_last_workflows([guest.server for guest in guests])
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
 
@@ -375,6 +385,7 @@ class Agent:
 
         Returns a short retry delay while the conductor is unreachable at startup.
         """
+        self._records.store_beat()
         try:
             replies = self._heartbeat.take_replies()
             if replies is not None and replies.unknown:
@@ -385,6 +396,8 @@ class Agent:
                     self._tracker.set_disabled(self._hosts, replies.disabled)
             if self._must_register:
                 self._register_hosts()
+                if replies is not None and replies.unknown:  # so that any backup from now on has a heartbeat
+                    self._periodic.run_soon("beat")
             else:
                 self._apply_results(self._reporter.report_changed())
         except Unavailable as error:
@@ -451,5 +464,6 @@ class Agent:
         return None
 
     def _prune(self) -> float | None:
+        self._records.prune()
         self._state.prune()
         return None

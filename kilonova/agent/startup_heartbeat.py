@@ -63,4 +63,5 @@ def _build_heartbeat(directory: Path) -> AgentHeartbeat | None:
         if agent is None or not hosts:
             return None
         faults = dict.fromkeys(hosts, host_faults.STARTING)
-        return AgentHeartbeat(agent, state.start_epoch(), len(hosts), silent=hosts, faults=faults)
+        epoch, stored = state.start_epoch(), state.get_stored_beat()
+        return AgentHeartbeat(agent, epoch, len(hosts), silent=hosts, faults=faults, number=stored, stored=stored)

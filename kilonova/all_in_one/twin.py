@@ -200,4 +200,6 @@ class ReportRouter:
             refused=tuple(host for reply in replies for host in reply.refused),
             evacuated=tuple(guest for reply in replies for guest in reply.evacuated),
             time=clock.utcnow(),
+            stored=all(reply.stored for reply in replies),
+            outdated=any(reply.outdated for reply in replies),
         )

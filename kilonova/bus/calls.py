@@ -12,13 +12,14 @@ from typing import Any, Literal
 
 import msgspec
 
-from kilonova.bus import adoption, guest_commands, live_migration, port_devices
+from kilonova.bus import adoption, guest_commands, live_migration, port_devices, saved_records
 from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.resource_reports import HostReports
 from kilonova.bus.rpc_method import Call
+from kilonova.bus.saved_records import HostStamp, Stamp
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.eligibility import EligibilityMatrix, FilterSwitch, Subject
@@ -151,7 +152,8 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
 
     ask: requests the list of the agent's disabled hosts. first: the agent has not reported its hosts since it started,
     and asks whether the conductor has records of exactly these hosts. names: these hosts, if `first` is set; releases
-    up to 0.2.0 omit them.
+    up to 0.2.0 omit them. number: rises with each heartbeat. stored: the number of the last one that a database has
+    stored. stamps: those of the latest commands since then.
     """
 
     agent: str
@@ -163,6 +165,9 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
     silent: tuple[str, ...] | None = None
     faults: dict[str, str] = {}
     names: tuple[str, ...] | None = None
+    number: int = 0
+    stored: int = 0
+    stamps: tuple[HostStamp, ...] = ()
 
 
 class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -172,7 +177,8 @@ class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
     whose node is registered under another UUID. time: the conductor's current time; only in replies to heartbeats.
     disabled: the reported hosts whose compute service is disabled; None if the conductor did not check. It covers all
     the agent's hosts if the heartbeat set `ask`. evacuated: (server, host) of guests that must not run, because their
-    servers were evacuated; only if the heartbeat set `ask`.
+    servers were evacuated; only if the heartbeat set `ask`. stored: the heartbeat's number is stored, and its stamps
+    are checked. outdated: the records may be older than the agent's, which must drop commands.
     """
 
     unknown: bool = False
@@ -180,6 +186,8 @@ class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
     refused: tuple[str, ...] = ()
     time: datetime | None = None
     evacuated: tuple[tuple[str, str], ...] = ()
+    stored: bool = False
+    outdated: bool = False
 
 
 class SelectDestinations(msgspec.Struct, frozen=True):
@@ -188,12 +196,14 @@ class SelectDestinations(msgspec.Struct, frozen=True):
     operation: "build" is for servers without allocations. "move" is for a migration, resize or evacuation; any existing
     allocations are kept next to the new claim. "rebuild" only checks whether the forced host still accepts the server,
     and claims nothing.
+    placed: the server is on the forced host already, so the request filters do not apply: that host may be disabled.
     """
 
     spec: RequestSpec
     servers: tuple[str, ...]
     alternates: bool = True
     operation: Literal["build", "move", "rebuild"] = "build"
+    placed: bool = False
 
 
 class Destinations(msgspec.Struct, frozen=True):
@@ -319,14 +329,16 @@ class ListGuests(msgspec.Struct, frozen=True):
     """A request to list the guests on the given hosts.
 
     choices: fill in `Guest.choices`.
-    volumes_of: the server for whose guest to fill in `Guest.volumes`.
     resize_of: the server for whose guest to fill in `Guest.mark` and `Guest.shared_disks`.
+    volumes_of: the server for whose guest to fill in `Guest.volumes` and `Guest.ports`.
+    only: list no other guest than that one.
     """
 
     hosts: tuple[str, ...]
     choices: bool = False
     volumes_of: str = ""
     resize_of: str = ""
+    only: bool = False
 
 
 class Guest(msgspec.Struct, frozen=True):
@@ -336,9 +348,10 @@ class Guest(msgspec.Struct, frozen=True):
     made: whether the agent created the guest.
     last_workflow: a number that changes whenever a new workflow sends the agent a command for this server.
     choices: what its host has chosen for it (`virt.guest_specs.Choices`), if the request asks for that.
-    volumes: the ids of the volumes that it has as disks; None if the agent does not say.
     mark: its role in its last resize (`bus.guest.format_mark`), or empty; None if the agent does not say.
     shared_disks: its host reaches the disks that the server has on another host.
+    volumes, ports: the ids of the volumes that it has as disks, and of its ports; None if the agent does not say.
+    stamp: that of the last command for it, with `ListGuests.only`. kept: see `saved_records.keep_guest`.
 
     A request to remove or stop the guest repeats `last_workflow`. The agent ignores the request if the number has
     changed, because the server may have been migrated to this host meanwhile.
@@ -351,8 +364,11 @@ class Guest(msgspec.Struct, frozen=True):
     last_workflow: int | None = None
     choices: dict[str, str] = {}
     volumes: tuple[str, ...] | None = None
+    ports: tuple[str, ...] | None = None
     mark: str | None = None
     shared_disks: bool = False
+    stamp: Stamp | None = None
+    kept: bool = False
 
 
 class Guests(msgspec.Struct, frozen=True):
@@ -504,6 +520,7 @@ CALLS: dict[str, Call[Any, Any]] = {
         *vars(guest_commands).values(),
         *vars(live_migration).values(),
         *vars(port_devices).values(),
+        *vars(saved_records).values(),
         *list(globals().values()),
     )
     if isinstance(row, Call)

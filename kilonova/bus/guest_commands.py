@@ -11,6 +11,10 @@ import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
 from kilonova.bus.rpc_method import Call
+from kilonova.bus.saved_records import Stamp
+
+CLOSING = "closing"
+"""The `CommandId.step` of a command that a workflow sends once, without waiting for its result."""
 
 
 class CommandId(msgspec.Struct, frozen=True):
@@ -24,6 +28,7 @@ class CommandId(msgspec.Struct, frozen=True):
     user_token: the requester's token, if the agent may have to read keys as that user. The agent removes it on arrival.
     conductor: the id of the conductor that runs the workflow, and so needs the report; empty for any conductor.
     undoing: the attempt is being rolled back; the agent runs no more of the commands that were sent before that.
+    stamp, record: the server's rows, for the host to keep (`bus.saved_records`). The agent's report omits both.
     """
 
     database: str
@@ -37,6 +42,8 @@ class CommandId(msgspec.Struct, frozen=True):
     user_token: str | None = None
     conductor: str = ""
     undoing: bool = False
+    stamp: Stamp | None = None
+    record: bytes = b""
 
     def __repr__(self) -> str:
         return f"CommandId({self.id!r}, epoch={self.epoch}, server={self.server!r}, host={self.host!r})"

@@ -20,7 +20,15 @@ from kilonova.core import clock, host_faults, liveness
 from kilonova.core.data_classes import dataclass
 from kilonova.core.owners import NOVA
 from kilonova.core.releases import OLDEST_AGENT_RELEASE
-from kilonova.db.queries import cloud_overview, cloud_status, crashes, failed_checks, host_recoveries, services
+from kilonova.db.queries import (
+    cloud_overview,
+    cloud_status,
+    crashes,
+    failed_checks,
+    host_recoveries,
+    restores,
+    services,
+)
 from kilonova.db.queries.host_recoveries import Recovery
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.services import Service
@@ -32,7 +40,11 @@ Doc = dict[str, Any]
 WaitingWorkflow = cloud_status.WaitingWorkflow
 DescribeWait = Callable[[WaitingWorkflow], Doc]
 
-_SECTIONS: Final = ("cells", "services", "processes", "agents", "hosts", "recoveries", "crashes", "workflows")
+_SECTIONS: Final = (
+    "cells", "services", "processes", "agents", "hosts", "awaited_hosts", "recoveries", "crashes", "workflows",
+)  # fmt: skip
+NO_CONDUCTOR: Final = "a conductor"
+NO_EVIDENCE: Final = "evidence from hosts"
 MAX_HOSTS: Final = 1000  # per cell
 MAX_CRASHES: Final = 1000  # per cell
 MAX_WORKFLOWS: Final = 100  # per database
@@ -73,6 +85,7 @@ class _Reader:
                 for (state, release, version), number in counts.items()
             ],
             "hosts": list(self._iter_unavailable_hosts(connection, hosts)),
+            "awaited_hosts": list(self._iter_awaited_hosts(connection)),
             "recoveries": [self._format_recovery(row) for row in host_recoveries.list_current(connection)],
             "crashes": [
                 row._asdict() | {"cell": self.cell, "time": clock.iso_z(row.time)}
@@ -101,6 +114,13 @@ class _Reader:
                 "servers": servers.get(row.host, 0),
                 "last_heartbeat": clock.iso_z(row.last_seen_up),
             }
+
+    def _iter_awaited_hosts(self, connection: Connection) -> Iterator[Doc]:
+        """Yield the hosts without whose evidence nothing is repaired, and no stopped server is started."""
+        doubt = restores.read(connection, self.down_time, witnesses=True)
+        for host in doubt.hosts[:MAX_HOSTS]:
+            cause = "restore" if host in doubt.unchecked else "start"
+            yield {"name": host, "cell": self.cell, "silent_since": cause}
 
     def _get_state(self, row: Service) -> str:
         if not row.is_up(self.now, self.down_time):
@@ -151,6 +171,11 @@ def read(api: ApiContext, describe_wait: DescribeWait) -> Doc:
         unreachable = {"name": label, "reachable": False, "conductors": None, "waiting_workflows": None}
         for section, entries in (found or {"cells": [unreachable]}).items():
             sections[section] += entries
+    if sections["awaited_hosts"]:  # conductors do not claim the workflows that they hold back
+        served = {cell["name"] for cell in sections["cells"] if cell["conductors"]}
+        for row in sections["workflows"]:
+            if row["waits_for"] == NO_CONDUCTOR and row["cell"] in served:
+                row["waits_for"] = NO_EVIDENCE
     own = {"release": __version__, "service_version": liveness.SERVICE_VERSION}
     return {"api": own | {"oldest_agent_release": OLDEST_AGENT_RELEASE}, **sections}
 

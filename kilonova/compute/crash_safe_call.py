@@ -29,6 +29,7 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.servers import second_guest
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.actions import ROWS, Action, check
 from kilonova.compute.servers.lookup import FoundServer, require_cell
@@ -198,6 +199,7 @@ def begin_call(
     server, cell = require_cell(found)
     row = ROWS[name]
     check(api, row, server, ctx)
+    second_guest.check(api, ctx, row, server, cell)
     with api.cells.database(cell).write() as connection:
         workflow = accept_action(connection, api, ctx, cell, server, row, params(connection), held_s=HOLD_S)
     return JournaledCall(api, ctx, cell, workflow, row)

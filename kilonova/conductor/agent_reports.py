@@ -20,6 +20,7 @@ from kilonova.bus.live_migration import ProgressReport, migration_progress
 from kilonova.bus.notification_payloads import ErrorFault, build_exception_payload
 from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.bus.resource_reports import HostMetrics, HostReport, HostReports
+from kilonova.bus.saved_records import HostStamp
 from kilonova.compute.notifications.resources import send_compute_services
 from kilonova.core import clock, json, lazy_imports, liveness
 from kilonova.core.context import Context
@@ -27,7 +28,16 @@ from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Unavailable
 from kilonova.core.host_faults import UNREACHABLE, describe
 from kilonova.core.server import Server
-from kilonova.db.queries import compute_nodes, host_faults, host_metrics, host_recoveries, hosts, migrations, servers
+from kilonova.db.queries import (
+    compute_nodes,
+    heartbeats,
+    host_faults,
+    host_metrics,
+    host_recoveries,
+    hosts,
+    migrations,
+    servers,
+)
 from kilonova.db.queries.host_metrics import MeasuredNode
 from kilonova.sql.engine import Database
 
@@ -72,6 +82,9 @@ class AgentReports:
 
     agent_seen: called after every heartbeat, so that lost commands can be resent. It gets the agent's id, its epoch
     (which rises at each restart) and the ids of the commands that it is running.
+
+    reveals_loss: returns whether the records lack one of these commands.
+    on_outdated: called after a heartbeat of an agent with which the records have yet to catch up.
     """
 
     def __init__(
@@ -87,8 +100,11 @@ class AgentReports:
         resume_guests: Callable[[Server], bool] | None = None,
         restarts: guest_power_events.Restarts | None = None,
         notifications: Notifications | None = None,
+        reveals_loss: Callable[[Sequence[HostStamp]], bool] = lambda _stamps: False,
+        on_outdated: Callable[[], object] = lambda: None,
     ) -> None:
         self._restarts = restarts
+        self._reveals_loss, self._on_outdated = reveals_loss, on_outdated
         self._notifications = notifications or Notifications(None)
         self._cell, self._api, self._cell_uuid, self._bus, self._new_hosts = cell, api, cell_uuid, bus, new_hosts
         self._on_heartbeat, self._directory, self._resume_guests = agent_seen, directory, resume_guests
@@ -105,9 +121,16 @@ class AgentReports:
         }
 
     def _handle_heartbeat(self, _ctx: Context, message: AgentHeartbeat) -> HeartbeatReply:
-        beat = hosts.record_heartbeat(self._cell, message.agent, message.epoch)
+        knows_more = bool(message.stamps) and self._reveals_loss(message.stamps)
+        beat = heartbeats.record_heartbeat(
+            self._cell, message.agent, message.epoch, message.number, message.stored, knows_more=knows_more
+        )
         if not beat.known:
-            return HeartbeatReply(unknown=True, time=clock.utcnow())
+            return HeartbeatReply(unknown=True, time=clock.utcnow(), outdated=bool(message.stored))
+        if beat.behind:
+            LOG.error("The database is older than agent %s: its records are compared with all hosts", message.agent)
+        if beat.unchecked:
+            self._on_outdated()
         if beat.restarted:
             LOG.info("Agent %s has restarted with epoch %s and %s hosts", message.agent, message.epoch, message.hosts)
             if self._directory is not None:
@@ -119,13 +142,14 @@ class AgentReports:
         unknown = message.first and not self._check_hosts(message)
         if unknown and self._directory is not None:
             self._directory.clear_cache()
+        reply = partial(HeartbeatReply, unknown, time=clock.utcnow(), stored=True, outdated=beat.unchecked)
         if not message.ask:
-            return HeartbeatReply(unknown=unknown, time=clock.utcnow())
+            return reply()
         with self._cell.read() as connection:
             disabled = hosts.list_disabled_hosts(connection, message.agent)
             fenced = host_recoveries.list_fenced_guests(connection, message.agent)  # first: they become evacuated
             evacuated = tuple(dict.fromkeys((*fenced, *migrations.list_evacuated_guests(connection, message.agent))))
-        return HeartbeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
+        return reply(disabled=disabled, evacuated=() if beat.unchecked and message.number else evacuated)
 
     def _check_hosts(self, message: AgentHeartbeat) -> bool:
         """Detach the hosts that a restarted agent no longer has. Returns whether its hosts are unchanged."""

@@ -23,7 +23,7 @@ from kilonova.bus.calls import ListReconcilers, Reconcile, ReconcileResult, Reco
 from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor import metrics
-from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, get_hold_reasons
+from kilonova.conductor.reconcilers.findings import WAITING, Finding, exceeds_limit, get_hold_reasons
 from kilonova.conductor.reconcilers.state_between_runs import (
     MAX_DELAY_S,
     ReconcilerState,
@@ -36,6 +36,7 @@ from kilonova.core.concurrency.periodic import PeriodicTasks, Task
 from kilonova.core.context import Context
 from kilonova.core.data_classes import dataclass
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
+from kilonova.core.humanize import format_list
 from kilonova.core.metrics import OFF, Meters
 from kilonova.db.queries import way_back
 from kilonova.sql.transient_errors import log_failure
@@ -49,6 +50,7 @@ with lazy_imports.postpone():
     from kilonova.conductor.reconcilers.guests import find as find_guests
     from kilonova.conductor.reconcilers.instance_mappings import find as find_instance_mappings
     from kilonova.conductor.reconcilers.migrations import find as find_migrations
+    from kilonova.conductor.reconcilers.newer_guests import find as find_newer_guests
     from kilonova.conductor.reconcilers.ports import find as find_ports
     from kilonova.conductor.reconcilers.quota_usage import find as find_quota_usage
     from kilonova.conductor.reconcilers.rebalancing import find as find_rebalancing
@@ -73,8 +75,12 @@ _FULL_SCANS: Final = (
     find_allocations,
 )
 """Reconcilers that read the whole cloud in each run, and find nothing in a healthy one."""
+_WITHOUT_HOSTS: Final = (find_quota_usage, find_archive, find_console_tokens, find_newer_guests)
+"""Reconcilers that do no harm if the records are older than the hosts."""
+ListHosts = Callable[[], Sequence[str]]
 _RECOVERY_S = 300.0  # after a start, which may follow a restore or a power failure
 _SECOND_SCAN_S = 240.0  # after a start; it covers the servers whose resumed workflows hid them from the first scan
+_AFTER_CORRECTION_S = 10.0  # in which the resumed workflows end
 _MAX_FINDINGS_SHOWN = 1000  # findings in a response
 INITIAL_DELAY_S = 20.0
 """By then agents have sent heartbeats, and conductors have resumed the workflows of the last run."""
@@ -146,18 +152,23 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     Reconciler("shares", 60.0, find_shares, "access to shares that no server needs"),
     Reconciler("group_hosts", 60.0, find_group_hosts, "members of server groups that are recorded on the wrong host"),
     Reconciler("allocations", 60.0, find_allocations, "allocations without a server, and servers without allocations"),
+    Reconciler("newer_guests", 60.0, find_newer_guests, "guests that are newer than a restored backup"),
     Reconciler("archive", 3600.0, find_archive, "deleted servers that are to be archived or purged"),
     Reconciler("console_tokens", 300.0, find_console_tokens, "console tokens that have expired"),
     Reconciler("rebalance", 60.0, find_rebalancing, "a scheduled rebalancing that is due", measure_rebalancing),
 )
 
 
-def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: Meters = OFF) -> int:
+def reconcile(
+    row: Reconciler, api: ApiContext, state: ReconcilerState, meters: Meters = OFF, list_awaited: ListHosts = tuple
+) -> int:
     """Run the reconciler `row`, and repair or log the problems that have outlasted their grace period.
+
+    list_awaited: returns the hosts without whose evidence the records are in doubt.
 
     Returns the number of repairs.
     """
-    current = list(row.find(api, state))
+    current = _find(row, api, state, list_awaited)
     overdue = select_due(state, current)
     if state.pause(0):  # the process is stopping, and not everything was compared
         return 0
@@ -183,6 +194,17 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
     if row.measure is not None and meters.on:
         row.measure(api, meters)
     return repaired
+
+
+def _find(row: Reconciler, api: ApiContext, state: ReconcilerState, list_awaited: ListHosts) -> list[Finding]:
+    """Return a reconciler's findings. While the records may be older than a host, no repair is automatic."""
+    hosts = () if row.find in _WITHOUT_HOSTS else list_awaited()  # first, because the records may catch up meanwhile
+    findings = list(row.find(api, state))
+    if not hosts:
+        return findings
+    state.facts.clear()
+    note = f"That waits for evidence from {format_list(hosts)}"
+    return [replace(each, text=f"{each.text}. {note}", hold=WAITING) if each.repair else each for each in findings]
 
 
 def get_delay(
@@ -242,6 +264,7 @@ class ReconcilerLoop:
     """The thread that runs the reconcilers, with their state between runs and their repair counts.
 
     report_only: returns whether they only report for now, as with the option of that name.
+    list_awaited: see `reconcile`.
     """
 
     def __init__(
@@ -251,8 +274,9 @@ class ReconcilerLoop:
         *,
         meters: Meters = OFF,
         report_only: Callable[[], bool] = lambda: False,
+        list_awaited: ListHosts = tuple,
     ) -> None:
-        self._report_only = report_only
+        self._report_only, self._list_awaited = report_only, list_awaited
         self._api, self._rows, self._meters = api, tuple(reconcilers), meters
         self._created_at, task = clock.monotonic(), partial(Task, adaptive=True, thread="reconcilers")
         tasks = [
@@ -273,11 +297,19 @@ class ReconcilerLoop:
         """Run one reconciler now. Returns the number of repairs."""
         with context.preserved():
             context.service_context()
-            repaired = reconcile(self._get_reconciler(name), self._get_api(), self._states[name], self._meters)
+            row, state = self._get_reconciler(name), self._states[name]
+            repaired = reconcile(row, self._get_api(), state, self._meters, self._list_awaited)
         if repaired:
             self.leaks[name] += repaired
             LOG.warning("Reconciler %s repaired %s leftovers, %s since the start", name, repaired, self.leaks[name])
         return repaired
+
+    def begin_recovery(self) -> None:
+        """Run all reconcilers soon, and then as often as after a start, because records have been corrected."""
+        self._created_at, self._healthy = clock.monotonic(), False
+        for number, row in enumerate(self._rows):
+            self._states[row.name].facts.clear()
+            self.periodic.run_soon(row.name, _AFTER_CORRECTION_S + number)
 
     def _get_api(self) -> ApiContext:
         if self._report_only():
@@ -303,14 +335,14 @@ class ReconcilerLoop:
             raise RepairChoiceInvalid
         row = self._get_reconciler(request.name)
         state = replace(self._states[request.name], facts={})
-        current = list(row.find(self._api, state))
+        current = _find(row, self._api, state, self._list_awaited)
         held = get_hold_reasons(current, self._get_api().settings)
         waiting = {finding.key: get_remaining_grace(state, finding) for finding in current}
         overdue = [finding for finding in current if not waiting[finding.key]]
         if request.apply:
             current = chosen = _select_findings(row, current, request.apply)
         elif request.apply_all:
-            chosen = [finding for finding in overdue if finding.key in held and finding.repair]
+            chosen = [finding for finding in overdue if held.get(finding.key, WAITING) != WAITING and finding.repair]
             if not request.no_limit and exceeds_limit(chosen, self._api.settings):
                 raise TooManyServersAffected(limit=self._api.settings.max_affected_servers)
         else:
@@ -322,6 +354,8 @@ class ReconcilerLoop:
         if (applied or errors) and self._report_only():  # ports, volumes or guests may now differ from Nova's rows
             with self._api.cells.api.write() as connection:
                 way_back.update(connection, baseline=None)
+        if applied and row.name == "newer_guests":
+            self.begin_recovery()
         if errors:
             raise errors[0]
         for finding in chosen:  # these need neither approval nor a grace period

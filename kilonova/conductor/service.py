@@ -14,7 +14,7 @@ from kilonova.bus.calls import CommandReport, Event, Events, WakeWorkflow, comma
 from kilonova.bus.interface import Bus, Handler
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
-from kilonova.workflows.engine.context import EngineContext, Recorder
+from kilonova.workflows.engine.context import EngineContext, Recorder, RecordGuard
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Workflow
@@ -40,9 +40,12 @@ class Conductor:
         pool: Executor | None = None,
         timers: Timers | None = None,
         on_events: Callable[[Sequence[Event]], None] | None = None,
+        guard: RecordGuard | None = None,
     ) -> None:
         self._on_events = on_events
-        self.engine = Engine(api, workflows, recorder, me=me, host=host, settings=settings, pool=pool, timers=timers)
+        self.engine = Engine(
+            api, workflows, recorder, me=me, host=host, settings=settings, pool=pool, timers=timers, guard=guard
+        )
         self._stop_serving: Callable[[], None] | None = None
 
     @property

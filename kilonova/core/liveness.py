@@ -40,3 +40,8 @@ def host_status(*, up: bool, disabled: bool, forced_down: bool) -> str:
     if disabled:
         return "MAINTENANCE"
     return "UP" if up else "UNKNOWN"
+
+
+def describe_way_out(host: str) -> str:
+    """Return the sentence that tells an operator how to end the wait for a silent host."""
+    return f"Start its agent, or switch it off and run: openstack compute service set --down {host} nova-compute"

@@ -194,7 +194,7 @@ class Scheduler:
                 return pipeline.check_rebuild(self._pipeline, request, message.servers[0], activity, trace)
             try:
                 selections = pipeline.select_destinations(
-                    self._pipeline,
+                    replace(self._pipeline, request_filters=()) if message.placed else self._pipeline,
                     request,
                     message.servers,
                     activity,

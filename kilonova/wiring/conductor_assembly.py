@@ -17,6 +17,7 @@ from kilonova.conductor.ha.settings import MonitorSettings
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
+from kilonova.conductor.restores.guard import RestoreGuard
 from kilonova.conductor.service import Conductor
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import read_settings
@@ -44,6 +45,7 @@ with lazy_imports.postpone():
     from kilonova.conductor.usage_audit import UsageAuditor
     from kilonova.conductor.volume_usage import VolumeUsagePoller
     from kilonova.workflows import catalogue
+    from kilonova.workflows.evidence.history import reveals_loss
 
 
 class _Catalogue:
@@ -93,22 +95,11 @@ def create_conductor(
     all_in_one: its process is also the scheduler, and maps new hosts at once.
     pool, timers: run the steps and the deadlines of workflows; by default those of the current runtime.
     """
-
-    def create_reports(uuid: str, on_heartbeat: Callable[..., None] | None) -> dict[str, Handler]:
-        return AgentReports(
-            api.cells.database(uuid),
-            api.cells.api,
-            uuid,
-            api.bus,
-            NewHostPolicy.from_conf(conf, all_in_one=all_in_one),
-            on_heartbeat,
-            directory,
-            resume_guests=partial(is_resumed, api),
-            restarts=Restarts(partial(is_protected, api), lambda server: guest_crashes.restart(api, uuid, server)),
-            notifications=api.notifications,
-        ).handlers()
-
     watch_servers(api)
+    guard = RestoreGuard(api)
+    create_reports = partial(
+        _create_reports, api, directory, NewHostPolicy.from_conf(conf, all_in_one=all_in_one), guard
+    )
     recorder, on_events = ServerRecorder(ActionNotifications(api), conf.host), NetworkCache(api).handle_events
     service = Conductor(
         api,
@@ -120,8 +111,10 @@ def create_conductor(
         pool=pool,
         timers=timers,
         on_events=on_events,
+        guard=guard,
     )
-    reconcilers = ReconcilerLoop(api, meters=meters, report_only=partial(takeover.is_unfinished, api.cells.api))
+    report_only = partial(takeover.is_unfinished, api.cells.api)
+    reconcilers = ReconcilerLoop(api, meters=meters, report_only=report_only, list_awaited=guard.list_awaited_hosts)
     handlers: dict[str, Handler] = {}
     parts: list[Any] = [Part(lambda: service.start(api.bus, handlers), service.close)]
     if cell is not None:
@@ -131,7 +124,32 @@ def create_conductor(
     if API in api.databases():
         handlers |= reconcilers.handlers()
         parts.append(reconcilers.periodic)
+        guard.on_checked = reconcilers.begin_recovery
     return ConductorCore(service, reconcilers, parts, handlers, create_reports)
+
+
+def _create_reports(
+    api: ApiContext,
+    directory: AgentDirectory,
+    new_hosts: NewHostPolicy,
+    guard: RestoreGuard,
+    cell: str,
+    on_heartbeat: Callable[..., None] | None,
+) -> dict[str, Handler]:
+    return AgentReports(
+        api.cells.database(cell),
+        api.cells.api,
+        cell,
+        api.bus,
+        new_hosts,
+        on_heartbeat,
+        directory,
+        resume_guests=partial(is_resumed, api),
+        restarts=Restarts(partial(is_protected, api), lambda server: guest_crashes.restart(api, cell, server)),
+        notifications=api.notifications,
+        reveals_loss=partial(reveals_loss, api),
+        on_outdated=partial(guard.on_heartbeat, is_outdated=True),
+    ).handlers()
 
 
 def _create_cell_jobs(conf: Any, api: ApiContext, cell: Database, name: str, all_in_one: bool) -> Iterator[Any]:

@@ -18,6 +18,7 @@ from kilonova.core import json
 from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.decision import Decision
 from kilonova.db.queries import decisions
+from kilonova.db.queries.actions import FOLLOW_GUEST
 from kilonova.db.queries.workflows import journal_history, journal_statements
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import now_ms
@@ -34,6 +35,7 @@ class ActionTimeline:
 
     result: "running", "done", "failed" or "cancelled".
     error: why it failed.
+    note: what Kilonova has corrected.
     periods: the timings of its workflow steps.
     decisions: the stored scheduling decisions made for the action, by their id.
     """
@@ -44,6 +46,7 @@ class ActionTimeline:
     end: int
     result: str = "done"
     error: str = ""
+    note: str = ""
     periods: list[Period] = field(default_factory=list)
     decisions: dict[int, Decision] = field(default_factory=dict)
 
@@ -78,9 +81,13 @@ def _read_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionTimeli
     for row in reversed(instance_actions.list_actions(api, found, limit=MAX_ACTIONS)):
         start, end = to_milliseconds(row.start_time), to_milliseconds(row.finish_time or row.start_time)
         action = timelines.setdefault(row.request_id, ActionTimeline(row.action, row.request_id, start, end))
-        if row.message:
+        if row.message or row.action == FOLLOW_GUEST:
             _, events = instance_actions.get_action(api, found, row.request_id)
-            action.result, action.error = "failed", next((event.details for event in events if event.details), "")
+            details = next((event.details for event in events if event.details), "")
+            if row.message:
+                action.result, action.error = "failed", details
+            else:
+                action.note = details
     return timelines
 
 

@@ -15,6 +15,7 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import second_guest
 from kilonova.compute.servers.storage import block_device_volumes
 from kilonova.compute.servers.storage.volume_attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
@@ -137,6 +138,7 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
         raise VolumeNotFound(volume=device.volume_id)
+    second_guest.check_volume(api, run.subject, device.volume_id or "")  # the request may have seen outdated records
     attachment = disks.connect(api, run.ctx, server, device.attachment_id or "", device.device_name)
 
     def write(connection: Connection) -> None:
@@ -226,7 +228,7 @@ def _update_attachments(connection: Connection, uuid: str) -> None:
 
 def complete(api: ApiContext, run: VolumeRun) -> None:
     """Set the volume to "in-use"."""
-    api.volumes.complete_attachment(run.ctx, run.state.attachment)
+    disks.complete(api, run, run.state.attachment)
 
 
 def on_attach_done(api: ApiContext, run: VolumeRun) -> Write:

@@ -306,7 +306,7 @@ class Cloud:
         p = self.process
         with preserved():
             self._begin_round()
-            if p.pool.run() or p.conductor.engine.poll() or self.pump():
+            if p.pool.run() or p.conductor.engine.poll() or p.pool.run() or self.pump():
                 return False
             if any(end_holds(*found) for found in self.databases()):  # no request runs here
                 return False
@@ -332,8 +332,8 @@ class Cloud:
         p = self.process
         with preserved():
             self._begin_round()
-            while p.pool.run() or p.conductor.engine.poll() or self.pump():
-                pass
+            while p.pool.run() or p.conductor.engine.poll() or p.pool.run() or self.pump():
+                self.beat()  # a conductor that has just started asks for a heartbeat
 
     def beat(self) -> None:
         """Run the agent's periodic tasks that are due."""

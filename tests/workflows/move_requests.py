@@ -16,7 +16,8 @@ from kilonova.compute.servers.migration_setup import ChangeCell
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import build_requests, cross_cell_copy
-from tests.workflows.cloud import Cloud
+from kilonova.virt.simulated.settings import generate_host_names
+from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.scenarios import booted, call_use_case, from_volume, guaranteed_port, server_group
 
@@ -127,3 +128,8 @@ def after(cloud: Cloud, server: str, *requests: Callable[[Cloud, str], object]) 
         cloud.run()
         assert_stable(cloud)
     return get_live_servers(cloud)[server][1]
+
+
+def force_all_down(cloud):
+    for host in generate_host_names(HOSTS):
+        force_down(cloud, host)

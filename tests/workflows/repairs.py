@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.bus.calls import Reconcile
-from kilonova.conductor.reconciler_loop import RECONCILERS
+from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 
 
@@ -37,3 +37,18 @@ def apply_findings(cloud, name):
     chosen = tuple(one.id for one in pending(cloud, name))
     assert chosen
     return len(reconcile_manually(cloud, name, apply=chosen).done)
+
+
+def reconcile_for_five_minutes(cloud):
+    """Run the reconcilers for five simulated minutes, at the longest intervals that the conductor uses."""
+    begun = cloud.clock.seconds
+    due = {row.name: begun + INITIAL_DELAY_S + number for number, row in enumerate(RECONCILERS)}
+    while (first := min(due.values())) < begun + 300:
+        cloud.clock.seconds = max(cloud.clock.seconds, first)
+        cloud.work()
+        for row in RECONCILERS:
+            if due[row.name] <= cloud.clock.seconds:
+                cloud.rounds.run(row.name)
+                cloud.run()
+                due[row.name] = cloud.clock.seconds + row.interval * 1.2
+    assert cloud.clock.seconds < begun + 310

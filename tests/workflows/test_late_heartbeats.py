@@ -19,7 +19,7 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, set_enabled
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
-from tests.workflows.move_requests import migrate
+from tests.workflows.move_requests import force_all_down, migrate
 from tests.workflows.scenario_runner import _reconcile
 from tests.workflows.scenarios import boot, remove, request_action
 
@@ -162,9 +162,12 @@ def test_a_drain_that_was_accepted_before_an_outage_moves_running_and_stopped_se
     assert [member.status for member in move_batches.get_latest(cloud.api, HOST).servers] == ["moved", "moved"]
 
 
-def test_a_delayed_server_fails_if_the_hosts_stay_down(cloud: Cloud) -> None:
+def test_a_delayed_server_fails_once_the_hosts_that_could_have_built_it_are_forced_down(cloud: Cloud) -> None:
     (server,) = boot(cloud)
     restart_without_agent(cloud)
+    run_for(cloud, 35)
+    assert not get_live_servers(cloud)
+    force_all_down(cloud)
     run_for(cloud, 35)
     assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
 

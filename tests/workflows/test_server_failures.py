@@ -15,6 +15,7 @@ from kilonova.embedded.volumes.tables import VOLUMES
 from tests.workflows.cloud import HOSTS, QUOTAS, Cloud
 from tests.workflows.harness import Faults
 from tests.workflows.invariants import allocations, assert_stable, attachments, get_live_servers, guests, ports, volumes
+from tests.workflows.move_requests import force_all_down
 from tests.workflows.scenarios import (
     XLARGE,
     Interruption,
@@ -323,9 +324,11 @@ def test_a_delete_whose_agent_dies_meanwhile_ends_all_the_same(cloud: Cloud) -> 
     assert cloud.clock.seconds < 300
 
 
-def test_a_build_whose_agent_dies_meanwhile_ends_in_error_and_not_hours_later(cloud: Cloud) -> None:
+def test_a_build_whose_agent_dies_meanwhile_ends_in_error_once_the_host_is_forced_down(cloud: Cloud) -> None:
     boot(cloud)
     cloud.stop_agent()
+    cloud.run(until=lambda: cloud.clock.seconds > 300)
+    force_all_down(cloud)
     cloud.run()
     cloud.start_agent()
     server = only(assert_stable(cloud))

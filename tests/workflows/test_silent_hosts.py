@@ -7,10 +7,10 @@ import pytest
 from kilonova.bus.calls import COMMANDS
 from kilonova.bus.guest_commands import guest_activate, guest_power, guest_spawn, guest_unpack
 from kilonova.core import clock, states
-from kilonova.db.queries import servers, services
+from kilonova.db.queries import services
 from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
 from tests.workflows.invariants import get_live_servers, running_twice
-from tests.workflows.move_requests import after, migrate, offload, revert, shelve, unshelve
+from tests.workflows.move_requests import after, force_down, migrate, offload, revert, shelve, unshelve
 from tests.workflows.scenarios import boot, booted
 
 AGENT = "agent-1"
@@ -75,14 +75,15 @@ def test_a_returning_host_starts_no_guest_for_a_move_that_has_given_it_up(cloud,
 
 
 @pytest.mark.parametrize("start", [guest_spawn, guest_power], ids=lambda row: row.name)
-def test_a_build_tries_no_other_host_if_the_guest_may_run_on_a_silent_one(clouds, monkeypatch, start):
+def test_a_build_tries_no_other_host_until_a_silent_one_that_may_run_its_guest_is_off(clouds, monkeypatch, start):
     cloud = clouds(slow_plug=start is guest_power)
     with cutting_off(cloud, monkeypatch, start) as waiting:
         (uuid,) = boot(cloud)
+        cloud.run(until=lambda: cloud.clock.seconds > 600)
+        assert get_live_servers(cloud)[uuid][1].vm_state == states.BUILDING
+        force_down(cloud, waiting[0][1].ticket.host)
         cloud.run()
-    assert get_live_servers(cloud)[uuid][1].vm_state == states.ERROR
-    assert "may have started the guest" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
-    for row, request in waiting:  # the first had arrived in time
-        cloud.process.bus.cast(row, request, to=AGENT)
-        cloud.work()
-    assert [guest.power_state for guest in cloud.guests_on(request.ticket.host)] == [states.SHUTDOWN]
+    silent, server = waiting[0][1].ticket.host, get_live_servers(cloud)[uuid][1]
+    assert (server.vm_state, server.host != silent) == (states.ACTIVE, True)
+    restart_agent(cloud, waiting)
+    assert running_twice(cloud) == []

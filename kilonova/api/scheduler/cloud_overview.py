@@ -14,7 +14,7 @@ from kilonova.core import clock
 from kilonova.http.fields import Int, Param, Query, Str
 from kilonova.http.operation import Op
 from kilonova.workflows.engine import state_machine
-from kilonova.workflows.engine.step import COMMAND
+from kilonova.workflows.engine.step import AWAITED_HOST, COMMAND
 from kilonova.workflows.engine.stored_steps import get_step_name
 from kilonova.workflows.engine.timeline import CLEANUP, POLLING
 from kilonova.workflows.server_timeline import to_milliseconds
@@ -80,13 +80,15 @@ def _find_wait(row: WaitingWorkflow, log: state_machine.Log | None) -> tuple[str
     if row.state == "held":
         return "its API request", changed, None
     if not row.has_conductor:
-        return "a conductor", changed, None
+        return cloud_status.NO_CONDUCTOR, changed, None
     if log is None:
         return "unknown: a newer release runs it", changed, None
     if log.activity.waits:
         event, since = log.activity.waits[-1]
         if event == POLLING and row.name in _BATCHES:
             return "its moves or an operator", since, None
+        if event == AWAITED_HOST and log.waits:
+            return f"evidence from host {log.waits[0][1]}", since, None
         host = log.activity.host if event == COMMAND else ""
         return f"host {host}" if host else WAIT_LABELS.get(event, event), since, None
     if tries := list(takewhile(lambda period: period.result == "retried", reversed(log.timeline))):

@@ -17,12 +17,13 @@ from kilonova.core import clock
 from kilonova.core.data_classes import dataclass
 from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.workflows.engine.state_machine import CANCELLED
-from kilonova.workflows.engine.step import COMMAND, ENDED
+from kilonova.workflows.engine.step import AWAITED_HOST, COMMAND, ENDED
 from kilonova.workflows.engine.timeline import POLLING, Activity, Period
 from kilonova.workflows.server_timeline import RUNNING, ActionTimeline, to_milliseconds
 
 WAIT_LABELS: Final = {
     COMMAND: "the host",
+    AWAITED_HOST: "a silent host",
     ENDED: "another action",
     POLLING: "a service",
     "network-vif-plugged": "the network",
@@ -73,7 +74,8 @@ def format_action(timeline: ActionTimeline, server: str, *, internals: bool) -> 
         "started_at": clock.iso_z(datetime.fromtimestamp(timeline.start / 1000, UTC).replace(tzinfo=None)),
         "seconds": max(0, timeline.end - timeline.start) / 1000,
         "result": timeline.result,
-        "summary": " ".join((*_describe_failures(timeline, entries, internals), *_describe_delays(entries))),
+        "summary": timeline.note
+        or " ".join((*_describe_failures(timeline, entries, internals), *_describe_delays(entries))),
         "entries": [asdict(entry) for entry in entries],
     }
 

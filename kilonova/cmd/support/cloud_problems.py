@@ -41,6 +41,7 @@ def find(path: Path) -> dict[str, Any]:
         "disabled_hosts": {one["host"]: one["disabled_reason"] for one in services if one["status"] == "disabled"},
         "failed_servers": [server["name"] for server in failed],
         "crashed_servers": [row["name"] or row["id"] for row in status.get("crashes", ())],
+        "awaited_hosts": [row["name"] for row in status.get("awaited_hosts", ())],
         "retried_errors": sorted({row["error"] for row in status["workflows"] if row["error"]}),
         "faults": [{"id": fault["id"], "description": fault["description"]} for fault in faults],
     }
@@ -59,7 +60,7 @@ def to_rows(problems: dict[str, Any]) -> list[tuple[str, str]]:
         return [("problems", f"unknown: {problems['unknown']}")]
     disabled = [f"{host} ({reason})" if reason else host for host, reason in problems["disabled_hosts"].items()]
     lists = {"down": problems["down_hosts"], "disabled": disabled, "in ERROR": problems["failed_servers"]}
-    lists["crashed"] = problems["crashed_servers"]
+    lists |= {"crashed": problems["crashed_servers"], "awaited": problems["awaited_hosts"]}
     rows = [(label, format_list(names)) for label, names in lists.items() if names]
     rows += [("retrying", error) for error in problems["retried_errors"][:_ERROR_LIMIT]]
     rows += [(f"fault {fault['id']}", fault["description"]) for fault in problems["faults"]]

@@ -10,6 +10,7 @@ from kilonova.cmd.support import table_output
 from kilonova.core.data_classes import dataclass
 from kilonova.core.escaping import to_printable
 from kilonova.core.humanize import format_count, format_list
+from kilonova.core.liveness import describe_way_out
 from kilonova.core.releases import is_older
 
 Doc = dict[str, Any]
@@ -17,6 +18,7 @@ Doc = dict[str, Any]
 _MAX_WAIT: Final = 900  # seconds; a longer wait of a workflow is a problem
 _MAX_WAIT_IN_OUTAGE: Final = 30  # seconds, for a conductor or a retry; twice a conductor's lease
 _LONG_WORKFLOWS: Final = ("move_batch", "recover_host", "live_migration")
+_HOST_WAIT: Final = "evidence from host "
 _DOWN: Final = ("down", "forced down")
 
 
@@ -88,6 +90,21 @@ def _find_host_problems(status: Doc) -> Iterator[str]:
         yield f"Drains have failed: {format_list(failed)}."
 
 
+def _find_evidence_problems(status: Doc) -> Iterator[str]:
+    if hosts := [row["name"] for row in status.get("awaited_hosts", ())]:  # missing in earlier releases
+        yield (
+            f"The records may be older than the guests on {format_list(hosts)}, so repairs and some requests wait. "
+            + describe_way_out(hosts[0] if len(hosts) == 1 else "HOST")
+        )
+    awaited = {row["waits_for"].removeprefix(_HOST_WAIT) for row in status["workflows"] if _waits_for_host(row)}
+    for host in sorted(awaited):
+        yield f"Workflows wait for host {host}, which may run their guests. {describe_way_out(host)}"
+
+
+def _waits_for_host(workflow: Doc) -> bool:
+    return bool(workflow["waits_for"].startswith(_HOST_WAIT))
+
+
 def _find_recovery_problems(status: Doc) -> Iterator[str]:
     if hosts := [row["host"] for row in status["recoveries"] if row["needs_operator"]]:
         yield f"Recoveries need an operator: {format_list(hosts)}. See `kilonova ha status HOST`."
@@ -109,8 +126,13 @@ def _find_workflow_problems(status: Doc) -> Iterator[str]:
 
 
 def _find_reconciler_problems(status: Doc) -> Iterator[str]:
-    if findings := status["findings"]:
-        yield f"An operator must decide on {format_count(len(findings), 'finding')}: see `kilonova reconcile --help`."
+    reasons = Counter(row["reason"] for row in status["findings"] or ())
+    if number := reasons.pop("newer than the backup", 0):
+        yield f"The backup lacks {format_count(number, 'server')}. Run: kilonova reconcile newer_guests --apply-all"
+    if number := reasons.pop("waiting for a host", 0):
+        yield f"Silent hosts hold up {format_count(number, 'repair')}."
+    if number := reasons.total():
+        yield f"An operator must decide on {format_count(number, 'finding')}: see `kilonova reconcile --help`."
     if status["findings_error"]:
         yield f"Findings of reconcilers may be missing: {status['findings_error']}"
 
@@ -128,6 +150,8 @@ SECTIONS: Final = (
     Section("hosts", "Hosts that are down or disabled", {"Host": "name", "Cell": "cell", "State": "state",
             "Disabled": "disabled", "Reason": "reason", "Drain": "drain", "Servers": "servers",
             "Last heartbeat": "last_heartbeat"}, _find_host_problems),
+    Section("awaited_hosts", "Hosts whose evidence is awaited", {"Host": "name", "Cell": "cell",
+            "Silent since the last": "silent_since"}, _find_evidence_problems),
     Section("recoveries", "Recoveries of hosts", {"Host": "host", "Cell": "cell", "Status": "status", "Since": "since",
             "Reason": "reason"}, _find_recovery_problems),
     Section("crashes", "Crashed servers", {"Server": "id", "Name": "name", "Host": "host", "Since": "time",

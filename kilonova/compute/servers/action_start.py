@@ -19,7 +19,7 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.conductor_wakeup import wake
-from kilonova.compute.servers import actions, key_access
+from kilonova.compute.servers import actions, key_access, second_guest
 from kilonova.compute.servers.actions import ROWS, Action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
@@ -50,11 +50,18 @@ def start_action(
     before_wake: called after the commit, before a conductor is notified.
     event: the first event of the instance action, if it is not the one that the action declares.
     host: the host on which the action runs, if it is not the server's.
-    Raises the errors of `actions.check`, and WrongState if a concurrent request claimed the server first.
+    Raises the errors of `actions.check`, GuestMayBeElsewhere, and WrongState if a concurrent request claimed the server
+    first.
     """
     server, cell = require_cell(found)
     row = replace(ROWS[name], event=event) if event else ROWS[name]
-    actions.check(api, row, server, ctx)
+    try:
+        actions.check(api, row, server, ctx)
+    except actions.WrongState:
+        if server.task_state == "migrating":  # if that cannot end, the reason and the way out help more
+            second_guest.check(api, ctx, row, server, cell)
+        raise
+    second_guest.check(api, ctx, row, server, cell)
     with api.cells.database(cell).write() as connection:
         built_params = params(connection) if callable(params) else params
         workflow = accept_action(connection, api, ctx, cell, server, row, built_params, host=host)

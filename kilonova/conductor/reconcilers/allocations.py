@@ -13,10 +13,11 @@ compute nodes, to limit the load on Placement.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from kilonova.bus.calls import SelectDestinations, select_destinations
@@ -29,8 +30,11 @@ from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
 from kilonova.conductor.reconcilers.single_checks import report_failure
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.errors import KilonovaError
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, reconciliation
 from kilonova.db.queries import leak_evidence as evidence_queries
+from kilonova.db.queries.reconciliation import IdleServerRow
 
 LOG = logging.getLogger(__name__)
 
@@ -60,8 +64,34 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
                 if server.compute_id in held and server.uuid not in held[server.compute_id]:
                     text = f"Server {server.uuid} held nothing of its host {server.host} in Placement; it is claimed"
                     yield Finding(f"unclaimed {server.uuid}", text, partial(_claim, api, server.uuid))
+                elif _has_other_size(api, server, held.get(server.compute_id or "", {}).get(server.uuid)):
+                    text = (
+                        f"Server {server.uuid} held the resources of another flavor in Placement; its own are claimed"
+                    )
+                    yield Finding(f"resized {server.uuid}", text, partial(_claim, api, server.uuid))
             if state.pause(0):
                 return
+
+
+def _has_other_size(api: ApiContext, server: IdleServerRow, allocation: dict[str, Any] | None) -> bool:
+    """Return whether a server's allocation has other CPUs or memory than its flavor needs."""
+    if allocation is None or _get_size(allocation["resources"]) == (server.vcpus, server.memory_mb):
+        return False
+    spec = _load_spec(api, server.uuid)[1]  # extra specs can change the amounts
+    return spec is not None and _get_size(api.resources_of(spec)) != _get_size(allocation["resources"])
+
+
+def _get_size(resources: Mapping[str, int]) -> tuple[int, int]:
+    return resources.get("VCPU", 0) + resources.get("PCPU", 0), resources.get("MEMORY_MB", 0)
+
+
+def _load_spec(api: ApiContext, uuid: str) -> tuple[Server | None, RequestSpec | None]:
+    """Return a server that has a host, and its request spec with the server's present flavor."""
+    spec = build_requests.get_specs(api.cells.api, [uuid]).get(uuid)
+    server = next((server for server in lookup.load_from_cells(api, [uuid]) if server.host and server.node), None)
+    if server is None or spec is None:
+        return None, None
+    return server, replace(spec, flavor=msgspec.convert(server.flavor, FlavorSpec))
 
 
 def _fetch_allocations(
@@ -140,11 +170,9 @@ def _release(api: ApiContext, consumer: str) -> bool:
 
 def _claim(api: ApiContext, uuid: str) -> bool:
     """Have the scheduler claim a server's resources on the host that it is already on."""
-    spec = build_requests.get_specs(api.cells.api, [uuid]).get(uuid)
-    placed = [server for server in lookup.load_from_cells(api, [uuid]) if server.host and server.node]
-    if spec is None or not placed or uuid not in find_idle_servers(api, [uuid]):
+    server, spec = _load_spec(api, uuid)
+    if server is None or spec is None or uuid not in find_idle_servers(api, [uuid]):
         return False
-    (server,) = placed
     pinned_spec = replace(
         spec,
         num_instances=1,
@@ -158,7 +186,7 @@ def _claim(api: ApiContext, uuid: str) -> bool:
     )
     try:
         api.placement.delete_allocations(uuid)  # it may have allocations on another host
-        api.bus.call(select_destinations, SelectDestinations(pinned_spec, (uuid,), alternates=False))
+        api.bus.call(select_destinations, SelectDestinations(pinned_spec, (uuid,), alternates=False, placed=True))
     except KilonovaError as error:
         LOG.warning("Server %s has no allocation on its host %s in Placement: %s", uuid, server.host, error.text)
         return False

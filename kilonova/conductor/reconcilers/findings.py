@@ -8,16 +8,22 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection
-from typing import Final
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
 
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.data_classes import dataclass
 
+if TYPE_CHECKING:
+    from kilonova.workflows.evidence.removals import Objection
+
 NO_REPAIR: Final = "no automatic repair"
 NO_EVIDENCE: Final = "missing evidence"
 OVER_LIMIT: Final = "too many servers"
 REPORT_ONLY: Final = "report-only mode"
+WAITING: Final = "waiting for a host"
+NEWER_THAN_BACKUP: Final = "newer than the backup"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +39,7 @@ class Finding:
     unproven: the repair removes a resource only because a record is missing, so an operator must approve it.
     affects: the running server that would lose a resource, counted against `max_affected_servers`; None if the repair
         only completes a recorded operation.
+    hold: another reason why the repair is not automatic.
     """
 
     key: str
@@ -42,6 +49,7 @@ class Finding:
     routine: bool = False
     unproven: bool = False
     affects: str | None = None
+    hold: str = ""
 
     @property
     def id(self) -> str:
@@ -49,9 +57,21 @@ class Finding:
         return hashlib.sha256(self.key.encode()).hexdigest()[:12]
 
 
+def apply_objection(finding: Finding, objection: Objection | None) -> Finding:
+    """Return a finding whose repair waits, or is left to an operator, if `evidence.removals` has objected to it."""
+    if objection is None:
+        return finding
+    if objection.in_use:
+        problem = finding.text.partition(" Repair")[0].removesuffix(".")
+        text = f"{problem}. It stays, because {objection.reason}"
+        return replace(finding, key=f"{finding.key} in use", text=text, repair=None)
+    text = f"{finding.text}. That is not done automatically, because {objection.reason}"
+    return replace(finding, text=text, hold=WAITING if objection.host else NO_EVIDENCE)
+
+
 def get_hold_reasons(findings: Collection[Finding], settings: ComputeSettings) -> dict[str, str]:
     """Return why repairs are not made automatically, keyed by `Finding.key`. Automatic repairs are omitted."""
-    too_many = exceeds_limit([finding for finding in findings if not finding.unproven], settings)
+    too_many = exceeds_limit([finding for finding in findings if not (finding.unproven or finding.hold)], settings)
     reasons = {
         finding.key: _get_hold_reason(finding, report_only=settings.report_only, too_many=too_many)
         for finding in findings
@@ -71,8 +91,8 @@ def exceeds_limit(findings: Collection[Finding], settings: ComputeSettings) -> b
 def _get_hold_reason(finding: Finding, *, report_only: bool, too_many: bool) -> str:
     if finding.repair is None:
         return NO_REPAIR
-    if finding.unproven:
-        return NO_EVIDENCE
+    if finding.hold or finding.unproven:
+        return finding.hold or NO_EVIDENCE
     if finding.affects and too_many:
         return OVER_LIMIT
     return REPORT_ONLY if report_only else ""

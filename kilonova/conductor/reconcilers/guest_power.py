@@ -20,12 +20,13 @@ from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor import guest_crashes, guest_power_events
 from kilonova.conductor.guest_power_events import VM_STATES
-from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.findings import Finding, apply_objection
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import actions, reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow
+from kilonova.workflows.evidence import removals
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
 _STAY_OFF: Final = (states.STOPPED, states.SOFT_DELETED)
@@ -54,7 +55,7 @@ def find_differences(
         moving = reconciliation.find_migrating_servers(connection, [server.uuid for server in idle])
     for server in idle:
         guest = by_server.get((server.uuid, server.host))
-        if server.uuid in moving:
+        if server.uuid in moving and not (server.vm_state == states.RESIZED and guest and guest.power_state):
             continue
         if guest is None or guest.power_state == states.NOSTATE:  # at most its files are there
             if server.vm_state in VM_STATES.values():
@@ -64,7 +65,9 @@ def find_differences(
         elif server.vm_state in _STAY_OFF and is_on(guest):
             subject = f"Server {server.uuid} is {server.vm_state} and its guest runs on host {server.host}"
             text = f"{subject}; it is switched off"
-            yield Finding(f"runs {server.uuid}", text, partial(_stop, cell, server, guest, stop), affects=server.uuid)
+            repair = partial(_stop, cell, server, guest, stop)
+            finding = Finding(f"runs {server.uuid}", text, repair, affects=server.uuid)
+            yield apply_objection(finding, removals.check_power_off(api, guest))
         elif (state := guest_crashes.get_new_state(server.power_state, guest.power_state)) == states.CRASHED:
             yield from _find_crash(api, cell, server)
         elif state != server.power_state:

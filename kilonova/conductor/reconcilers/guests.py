@@ -7,15 +7,14 @@ after a restart of the agent or the conductor, after an outage, and after a run 
 listed before the servers are read, and a server's row is deleted after its guest. So no guest is mistaken for an
 orphan.
 
-A guest is removed if its server is deleted, or if it is a stale copy on another host. The source
-host of a resize keeps its guest until the confirmation. `[DEFAULT] running_deleted_instance_action` can power off or
-only log the guests of deleted servers instead.
+A guest is removed if its server is deleted. `[DEFAULT] running_deleted_instance_action` can power off or only log it
+instead. `misplaced_guests` decides on one whose server is on another host.
 
-A guest whose server is in no database is kept, because the databases may be older than the guest. An operator can have
-it removed if the agent created it.
+A guest whose server is in no database is kept, because the databases may be older than the guest. With its saved
+record, `newer_guests` can make it a server again. An operator can have any other removed that the agent has created.
 
-`guest_power` repairs servers whose guest is missing or in another power state. After a restart or a run with
-differences. The machine type and device models of guests are stored if their servers lack them.
+`guest_power` repairs servers whose guest is missing or in another power state. After a restart, or a run with
+differences, the machine type and device models of guests are stored if their servers lack them.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from kilonova.bus.calls import (
     Guest,
@@ -35,24 +35,31 @@ from kilonova.bus.calls import (
     stop_guests,
 )
 from kilonova.cells.cell_databases import Cell
+from kilonova.compute import host_evidence
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.hosts import get_agent_uncached
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.migration_setup import ChangeCell
-from kilonova.compute.servers.shelve import SHELVED_IMAGE
-from kilonova.conductor.reconcilers import guest_power, leak_evidence
+from kilonova.conductor.reconcilers import guest_power, misplaced_guests
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S, find_idle_servers
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
-from kilonova.core import clock, liveness, states
+from kilonova.core import clock, liveness
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
 from kilonova.core.server import Server
-from kilonova.db.queries import host_recoveries, reconciliation, servers
+from kilonova.db.queries import host_recoveries, reconciliation, servers, stray_guests
 from kilonova.db.queries.reconciliation import Agent, ServerStateRow
 
 _BATCH = 500  # hosts in one call
+
+
+class _Check(NamedTuple):
+    """An agent's last check without findings. busy: the servers that no check has found idle since its start."""
+
+    epoch: int
+    time: float
+    busy: set[str]
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
@@ -63,29 +70,31 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
         for agent in agents:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
             key = f"{cell.uuid} {agent.id}"  # the agent of a twin serves all cells
-            if up and not _is_check_due(api, agent, *state.facts.get(key, (None, 0.0))):
+            if up and not _is_check_due(api, agent, state.facts.get(key)):
                 continue
-            checked_epoch, _ = state.facts.pop(key, (None, 0.0))
+            last = state.facts.pop(key, None)
             if not up:
                 continue
+            is_first, skipped = last is None or last.epoch != agent.epoch, set[str]()
             try:
-                findings = list(_compare(api, cell, agent, choices=checked_epoch != agent.epoch))
+                findings = list(_compare(api, cell, agent, skipped, choices=is_first))
             except KilonovaError as error:
                 text = f"Agent {agent.id} could not be asked for its guests: {error.text}"
                 yield Finding(f"silent {agent.id}", text, None, grace=0, routine=True)
                 continue
             yield from findings
             if not findings:
-                state.facts[key] = (agent.epoch, clock.monotonic())
+                state.facts[key] = _Check(agent.epoch, clock.monotonic(), skipped if is_first else skipped & last.busy)
 
 
-def _is_check_due(api: ApiContext, agent: Agent, epoch: int | None, checked_at: float) -> bool:
-    interval = api.settings.sync_power_state_interval
-    return bool(epoch != agent.epoch or (interval >= 0 and clock.monotonic() - checked_at >= interval))
+def _is_check_due(api: ApiContext, agent: Agent, last: _Check | None) -> bool:
+    if last is None or last.busy or last.epoch != agent.epoch:
+        return True
+    return bool(0 <= api.settings.sync_power_state_interval <= clock.monotonic() - last.time)
 
 
-def _compare(api: ApiContext, cell: Cell, agent: Agent, *, choices: bool) -> Iterator[Finding]:
-    """Compare the guests that an agent runs with the servers in the cell's database."""
+def _compare(api: ApiContext, cell: Cell, agent: Agent, skipped: set[str], *, choices: bool) -> Iterator[Finding]:
+    """Compare an agent's guests with the servers in the cell's database, and add the busy servers to `skipped`."""
     for hosts in _batch_hosts(cell, agent):
         response = api.bus.call(list_guests, ListGuests(hosts, choices), to=agent.id)
         with cell.database.read() as connection:
@@ -95,7 +104,11 @@ def _compare(api: ApiContext, cell: Cell, agent: Agent, *, choices: bool) -> Ite
             )
         expected = {(server.uuid, server.host) for server in idle}
         unexpected = [guest for guest in response.guests if (guest.server, guest.host) not in expected]
-        yield from _find_orphans(api, cell, agent, unexpected)
+        with cell.database.read() as connection:
+            rows = reconciliation.get_server_states(connection, sorted({guest.server for guest in unexpected}))
+        skipped.update(uuid for uuid, row in rows.items() if row.attended or (row.host in hosts and not row.deleted))
+        _forget_strays(cell, response.hosts, unexpected)
+        yield from _find_orphans(api, cell, agent, unexpected, rows)
         for host in sorted(fenced):  # a finding, so that the next run compares its guests again
             text = f"The guests of host {host} stay off until its recovery ends"
             yield Finding(f"fenced {host}", text, None, routine=True)
@@ -110,11 +123,12 @@ def _batch_hosts(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
         yield tuple(hosts[start : start + _BATCH])
 
 
-def _find_orphans(api: ApiContext, cell: Cell, agent: Agent, guests: Sequence[Guest]) -> Iterator[Finding]:
+def _find_orphans(
+    api: ApiContext, cell: Cell, agent: Agent, guests: Sequence[Guest], known: Mapping[str, ServerStateRow]
+) -> Iterator[Finding]:
     uuids = sorted({guest.server for guest in guests})
     with cell.database.read() as connection:
         moving = reconciliation.find_migrating_servers(connection, uuids)
-        known = reconciliation.get_server_states(connection, uuids)
     outside_cell = find_idle_servers(api, set(uuids) - known.keys())
     for other in api.cells if outside_cell else ():  # a server that was resized to another cell has its original here
         with other.database.read() as connection:
@@ -123,12 +137,7 @@ def _find_orphans(api: ApiContext, cell: Cell, agent: Agent, guests: Sequence[Gu
         server = known.get(guest.server)
         key, subject = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
         if server is not None:
-            if server.attended or guest.server in moving:
-                continue
-            if _may_have_migrated(api, cell, guest, server):
-                text = f"{subject} is there since a failed live migration; it is kept while its server is in ERROR"
-                yield Finding(key, text, None, grace=0)
-            else:
+            if not (server.attended or guest.server in moving):
                 yield from _check_guest(api, agent, guest, server, key, subject)
         elif (row := outside_cell.get(guest.server)) and not row.deleted and row.host == guest.host:
             text = f"{subject} has its server in another cell; the server changes to cell {cell.name}"
@@ -139,20 +148,14 @@ def _find_orphans(api: ApiContext, cell: Cell, agent: Agent, guests: Sequence[Gu
             yield from (
                 replace(finding, grace=GRACE_S) for finding in _check_guest(api, agent, guest, row, key, subject)
             )
+        elif newer := misplaced_guests.find_newer(api, host_evidence.ask(api, guest.host, guest.server), key):
+            yield newer
         elif guest.made:
-            yield _build_unproven_removal(api, agent, guest, key, f"{subject} has no server in any cell")
+            text = f"{subject} has no server in any cell. Repair: remove it with its disks"
+            running = guest.server if guest_power.is_on(guest) else None
+            yield Finding(key, text, partial(_remove, api, agent, guest), unproven=True, affects=running)
         else:
             yield Finding(key, f"{subject} is of no server in cell {cell.name}", None, grace=0)
-
-
-def _may_have_migrated(api: ApiContext, cell: Cell, guest: Guest, server: ServerStateRow) -> bool:
-    """Return whether the hypervisors may have completed a live migration while their agents were unreachable."""
-    if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
-        return False
-    with cell.database.read() as connection:
-        if not reconciliation.was_live_migrated_to(connection, guest.server, guest.host):
-            return False
-    return guest.power_state == states.RUNNING or not is_running_on(api, server.host, guest.server)
 
 
 def _check_guest(
@@ -165,13 +168,8 @@ def _check_guest(
     """
     remove = partial(_remove, api, agent, guest)
     if not server.deleted:
-        if server.host == guest.host:
-            return
-        if is_safe_to_remove(api, guest):
-            yield Finding(key, f"{subject} has no server there and is removed", remove, grace=0)
-        else:
-            subject += f" may have the newest data of its server, whose recorded host is {server.host or 'none'}"
-            yield _build_unproven_removal(api, agent, guest, key, subject)
+        if server.host != guest.host and (finding := misplaced_guests.check(api, guest, key, remove)):
+            yield finding
         return
     action, timeout = api.settings.running_deleted_instance_action, api.settings.running_deleted_instance_timeout
     if action == "noop" or (server.deleted_at is not None and clock.age(server.deleted_at) < timeout):
@@ -184,9 +182,14 @@ def _check_guest(
         yield Finding(key, f"{subject} has no server there and is switched off", partial(_stop, api, agent, guest), 0)
 
 
-def _build_unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, subject: str) -> Finding:
-    text, running = f"{subject}. Repair: remove it with its disks", guest.server if guest_power.is_on(guest) else None
-    return Finding(key, text, partial(_remove, api, agent, guest), unproven=True, affects=running)
+def _forget_strays(cell: Cell, hosts: Sequence[str], unexpected: Sequence[Guest]) -> None:
+    """Delete the notes of stray guests that are gone from these hosts, or that their records explain by now."""
+    present = {(guest.server, guest.host) for guest in unexpected}
+    with cell.database.read() as connection:
+        noted = [stray for stray in stray_guests.list_all(connection) if stray.host in hosts and not stray.offloaded]
+    for stray in (stray for stray in noted if (stray.guest_uuid, stray.host) not in present):
+        with cell.database.write() as connection:
+            stray_guests.delete(connection, stray.guest_uuid, stray.host)
 
 
 def _move_server_to_cell(api: ApiContext, cell: Cell, guest: Guest) -> bool:
@@ -227,61 +230,3 @@ def _store_choices(cell: Cell, server: Server, choices: Mapping[str, str]) -> bo
     values = {"system_metadata": server.system_metadata | dict(choices)}
     with cell.database.write() as connection:
         return servers.update(connection, server.uuid, values, tasks=(None,), version=server.version)
-
-
-def is_safe_to_remove(api: ApiContext, guest: Guest) -> bool:
-    """Return whether a guest on the wrong host can be removed without an operator's approval.
-
-    The server must have its data elsewhere, or never have been launched. For a running guest, a migration or a workflow
-    must also refer to the host, because a restored database does not know about later moves.
-    """
-    server = next(filter(None, (servers.get(cell.database, guest.server) for cell in api.cells.list_all())), None)
-    if server is None:
-        return False
-    if server.launched_at is None:
-        return True
-    explained = (
-        guest.power_state != states.RUNNING
-        or leak_evidence.was_in_last_migration(api, guest.server, guest.host)
-        or leak_evidence.is_in_journal(api, guest.server, guest.host)
-    )
-    try:
-        return explained and _has_data_elsewhere(api, server)
-    except KilonovaError:
-        return False
-
-
-def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
-    """Return whether the server's own host has its guest, or the image service has the disk of an offloaded server."""
-    if server.vm_state == states.SHELVED_OFFLOADED:
-        image = server.system_metadata.get(SHELVED_IMAGE)
-        return not image or api.images.show(image)["status"] == "active"
-    return _get_power_state(api, server.host, server.uuid) != states.NOSTATE
-
-
-def is_running_on(api: ApiContext, host: str | None, server: str) -> bool:
-    """Return whether the agent of a host confirms that the server's guest runs there."""
-    try:
-        return _get_power_state(api, host, server) == states.RUNNING
-    except KilonovaError:
-        return False
-
-
-def has_volume(api: ApiContext, host: str | None, server: str, volume: str) -> bool | None:
-    """Return whether a server's guest has a volume as a disk; None if there is no guest, or its agent does not say."""
-    if host is None or (agent := get_agent_uncached(api, host)) is None or not agent.alive:
-        return None
-    try:
-        host_guests = api.bus.call(list_guests, ListGuests((host,), volumes_of=server), to=agent.agent).guests
-    except KilonovaError:
-        return None
-    volumes = next((guest.volumes for guest in host_guests if guest.server == server), None)
-    return None if volumes is None else volume in volumes
-
-
-def _get_power_state(api: ApiContext, host: str | None, server: str) -> int:
-    """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
-    if host is None or (agent := get_agent_uncached(api, host)) is None or not agent.alive:
-        return states.NOSTATE
-    host_guests = api.bus.call(list_guests, ListGuests((host,)), to=agent.agent).guests
-    return next((guest.power_state for guest in host_guests if guest.server == server), states.NOSTATE)

@@ -11,8 +11,9 @@ from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
-from kilonova.db.queries import leak_evidence, reconciliation
+from kilonova.db.queries import reconciliation, stray_guests
 from kilonova.db.queries.reconciliation import ServerStateRow
+from kilonova.workflows.evidence.history import find_deleted
 
 GRACE_S: Final = 60.0
 """Seconds for which every run must find the same problem before it is repaired.
@@ -25,7 +26,7 @@ def find_idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Serv
     """Return the state of each given server that is idle, by uuid. Idle: no request or workflow is working on it.
 
     A server that is in no cell is reported as deleted if the archive or its instance mapping says so. Otherwise its
-    value is None.
+    value is None, unless it is left to the reconciler `newer_guests`.
     """
     with api.cells.api.read() as connection:
         pending = reconciliation.find_unscheduled(connection, sorted(uuids))
@@ -38,20 +39,14 @@ def find_idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Serv
                 del idle[uuid]
             elif (previous := idle[uuid]) is None or previous.deleted:
                 idle[uuid] = row
-    for uuid in _find_deleted(api, sorted(uuid for uuid, row in idle.items() if row is None)):
+    unknown = sorted(uuid for uuid, row in idle.items() if row is None)
+    for uuid in find_deleted(api, unknown):
         idle[uuid] = ServerStateRow(uuid, None, True, states.DELETED, False)
-    return idle
-
-
-def _find_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
-    if not uuids:
-        return set()
-    with api.cells.api.read() as connection:
-        deleted = leak_evidence.find_queued_for_delete(connection, uuids)
-    for cell in api.cells.list_all():
+    for cell in api.cells if unknown else ():
         with cell.database.read() as connection:
-            deleted |= leak_evidence.find_archived(connection, uuids)
-    return deleted
+            newer = {stray.guest_uuid for stray in stray_guests.list_all(connection)}
+        idle = {uuid: row for uuid, row in idle.items() if row is not None or uuid not in newer}
+    return idle
 
 
 def is_gone(row: ServerStateRow | None) -> bool:

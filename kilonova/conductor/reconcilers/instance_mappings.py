@@ -16,13 +16,18 @@ from collections.abc import Container, Iterator, Sequence
 from functools import partial
 from typing import Final
 
+import msgspec
+
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
+from kilonova.compute.servers.lookup import FoundServer
+from kilonova.conductor.reconcilers.action_timeouts import get_owner_context
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries import actions, block_devices, build_requests, reconciliation, servers
 from kilonova.db.queries.reconciliation import ServerUsageRow
 from kilonova.workflows.moves.change_cell import delete_unmapped
@@ -144,9 +149,12 @@ def _copy_size(api: ApiContext, cell: Cell, uuid: str) -> bool:
         return False
     with api.cells.api.write() as connection:
         build_requests.set_size(connection, uuid, server.vcpus, server.memory_mb)
+        build_requests.update_spec(connection, uuid, flavor=msgspec.convert(server.flavor, FlavorSpec))
     return True
 
 
 def _delete(api: ApiContext, cell: Cell, uuid: str) -> bool:
-    server = servers.get(cell.database, uuid)
-    return server is not None and delete.resume_deletion(api, server, cell.uuid)
+    """Repeat the user's request, so that a server that was only soft-deleted can still be restored."""
+    if (server := servers.get(cell.database, uuid)) is not None:
+        delete.delete(api, get_owner_context(server), FoundServer(server, cell.uuid))
+    return server is not None

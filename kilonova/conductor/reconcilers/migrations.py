@@ -13,9 +13,9 @@ import logging
 from collections.abc import Iterator
 from functools import cache, partial
 
-from kilonova.bus.calls import ListGuests, RemoveGuests, list_guests, remove_evacuated
+from kilonova.bus.calls import RemoveGuests, remove_evacuated
 from kilonova.cells.cell_databases import Cell
-from kilonova.compute import hosts
+from kilonova.compute import host_evidence, hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import resize
 from kilonova.compute.servers.lookup import FoundServer
@@ -28,6 +28,7 @@ from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.reconciliation import ServerStateRow
+from kilonova.workflows.evidence import removals
 
 LOG = logging.getLogger(__name__)
 
@@ -96,18 +97,17 @@ def _complete(api: ApiContext, cell: Cell, migration: Migration, agent: str) -> 
 
     Until then, the evacuation's status is "done", which prevents the server from being migrated back to that host.
     """
-
-    def list_remaining() -> RemoveGuests:
-        host_guests = api.bus.call(list_guests, ListGuests((migration.source_compute or "",)), to=agent).guests
-        return RemoveGuests(tuple(guest for guest in host_guests if guest.server == migration.instance_uuid))
-
+    ask = partial(host_evidence.ask, api, migration.source_compute or "", migration.instance_uuid)
     try:
-        request = list_remaining()
-        with cell.database.read() as connection:
-            if migrations.get(connection, migration.uuid) != migration:  # another conductor was faster
+        if (evidence := ask()).guest is not None:
+            if removals.check_guest(api, evidence.guest) is not None:  # the reconciler `guests` reports it
                 return False
-        api.bus.call(remove_evacuated, request, to=agent)
-        return not list_remaining().guests and _set_status(cell, migration, "completed")
+            with cell.database.read() as connection:
+                if migrations.get(connection, migration.uuid) != migration:  # another conductor was faster
+                    return False
+            api.bus.call(remove_evacuated, RemoveGuests((evidence.guest,)), to=agent)
+            evidence = ask()
+        return evidence.answered and evidence.guest is None and _set_status(cell, migration, "completed")
     except KilonovaError as error:
         LOG.warning(
             "Host %s could not delete its guest of server %s: %s",

@@ -12,6 +12,7 @@ no database knows, may belong to Nova and is left alone.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -22,13 +23,14 @@ from kilonova.compute.servers.network.interfaces import ATTACHMENT_PROFILE_KEY
 from kilonova.compute.servers.network.port_binding import MIGRATING_TO, sync_bindings, unbind
 from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import leak_evidence
-from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.findings import Finding, apply_objection
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed
 from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import ids
 from kilonova.db.queries import reconciliation, servers
 from kilonova.db.queries.reconciliation import ServerPortsRow, ServerStateRow
+from kilonova.workflows.evidence import removals
 from kilonova.workflows.moves.sync_services import bind_ports
 
 _HOST_BATCH = 100  # hosts whose ports are compared in one batch
@@ -82,20 +84,23 @@ def _find_missing_ports(api: ApiContext, cell: Cell, server: ServerPortsRow, mis
             repair = partial(_remove_interface, api, cell, server.uuid, port)
             yield Finding(f"interface {server.uuid} {port}", text, repair, unproven=True, affects=server.uuid)
         elif (host := listed[port]["binding:host_id"]) != server.host:
-            proven = (
-                not host
-                or leak_evidence.was_in_last_migration(api, server.uuid, host)
-                or leak_evidence.was_tried_by_last_move(api, server.uuid, host)
-            )
-            text = (
-                f"Port {port} of server {server.uuid} is bound to {host or 'no host'}. Repair: bind it to {server.host}"
-            )
-            repair = partial(_rebind, api, cell, server.uuid, port)
-            affects = None if proven else server.uuid
-            yield Finding(f"binding {port} {server.host}", text, repair, unproven=not proven, affects=affects)
+            yield _build_rebinding(api, cell, server, port, host)
         elif destination := _get_profile(listed[port]).get(MIGRATING_TO):
             text = f"Port {port} of server {server.uuid} is still prepared on {destination}. Repair: remove it there"
-            yield Finding(f"migration {port} {destination}", text, partial(_rebind, api, cell, server.uuid, port))
+            finding = Finding(f"migration {port} {destination}", text, partial(_rebind, api, cell, server.uuid, port))
+            yield apply_objection(finding, removals.check_release(api, server.uuid, destination))
+
+
+def _build_rebinding(api: ApiContext, cell: Cell, server: ServerPortsRow, port: str, host: str) -> Finding:
+    text = f"Port {port} of server {server.uuid} is bound to {host or 'no host'}. Repair: bind it to {server.host}"
+    finding = Finding(f"binding {port} {server.host}", text, partial(_rebind, api, cell, server.uuid, port))
+    if not host:
+        return finding
+    explained = leak_evidence.was_in_last_migration(api, server.uuid, host) or leak_evidence.was_tried_by_last_move(
+        api, server.uuid, host
+    )
+    objection = removals.check_rebinding(api, server.uuid, host, server.host, explained=explained)
+    return finding if objection is None else apply_objection(replace(finding, affects=server.uuid), objection)
 
 
 def _remove_interface(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
@@ -150,7 +155,9 @@ def _build_removal(api: ApiContext, port: Port, server: ServerStateRow | None, *
     relation, remedy = ("was made", "delete") if ours else ("is bound", "unbind")
     text = f"Port {port['id']} {relation} for server {uuid}, which {why}. Repair: {remedy} the port"
     repair = partial(_remove, api, port, ours=ours)
-    return Finding(f"port {port['id']} {uuid}", text, repair, unproven=not proven, affects=None if proven else uuid)
+    finding = Finding(f"port {port['id']} {uuid}", text, repair, unproven=not proven, affects=None if proven else uuid)
+    objection = removals.check_release(api, uuid, port["binding:host_id"], port=port["id"]) if server else None
+    return apply_objection(finding, objection)
 
 
 def _is_leaked(api: ApiContext, port: Port, server: str) -> bool:

@@ -14,13 +14,14 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shelve, shelved_images
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers.action_timeouts import get_owner_context
-from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.findings import Finding, apply_objection
 from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
 from kilonova.core.server import Server
 from kilonova.db.queries import reconciliation, servers
+from kilonova.workflows.evidence import removals
 
 _IMAGES_PER_RUN: Final = 100
 
@@ -87,7 +88,8 @@ def _check_server(api: ApiContext, found: FoundServer) -> Iterator[Finding]:
     since = server.system_metadata.get(shelve.SHELVED_AT)
     if since and clock.age(datetime.fromisoformat(since)) >= offload_time:
         text = f"Server {server.uuid} was shelved more than {offload_time} seconds ago and leaves its host"
-        yield Finding(server.uuid, text, partial(_offload, api, found), 0, routine=True)
+        finding = Finding(server.uuid, text, partial(_offload, api, found), 0, routine=True)
+        yield apply_objection(finding, removals.check_expiry(api, server))
 
 
 def _offload(api: ApiContext, found: FoundServer) -> bool:

@@ -7,10 +7,11 @@ from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
-from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.findings import Finding, apply_objection
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock
 from kilonova.db.queries import reconciliation, servers
+from kilonova.workflows.evidence import removals
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
@@ -21,6 +22,6 @@ def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
             uuids = reconciliation.list_reclaimable(connection, clock.after(-interval))
         for server in servers.get_many(cell.database, uuids):
             text = f"Server {server.uuid} was deleted more than {interval} seconds ago and is deleted for good"
-            yield Finding(
-                server.uuid, text, partial(delete.resume_deletion, api, server, cell.uuid), grace=0, routine=True
-            )
+            repair = partial(delete.resume_deletion, api, server, cell.uuid)
+            finding = Finding(server.uuid, text, repair, grace=0, routine=True)
+            yield apply_objection(finding, removals.check_expiry(api, server))

@@ -11,6 +11,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.storage.block_device_volumes import list_attachments
 from kilonova.compute.servers.storage.volume_attachments import VolumeParams
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_gone
@@ -76,7 +77,7 @@ def roll_back(api: ApiContext, volume: str) -> bool:
 
 
 def restore(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
-    """Recreate the missing attachment of a volume that a server still uses."""
+    """Give a block device whose attachment is missing the one that its host has, or else a new one."""
     server_and_device = _find_idle_device(api, cell, row)
     try:
         return server_and_device is not None and _attach(api, cell, *server_and_device)
@@ -102,10 +103,14 @@ def _find_idle_device(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> 
 
 
 def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) -> bool:
-    attachment = disks.attach(
-        api, _get_owner_context(server), server, device.volume_id or "", device.device_name, may_exist=True
-    )
-    api.volumes.complete_attachment(None, attachment["id"])
+    shown = api.volumes.show(None, device.volume_id or "")["attachments"]
+    if own := [
+        row["attachment_id"] for row in shown if (row["server_id"], row.get("host_name")) == (server.uuid, server.host)
+    ]:
+        attachment = api.volumes.show_attachment(None, own[0])
+    else:  # a complete one of another host is deleted later, if that host has no guest
+        attachment = _connect(api, server, device)
+        api.volumes.complete_attachment(None, attachment["id"])
     with cell.database.write() as connection:
         block_devices.update(
             connection,
@@ -114,6 +119,18 @@ def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) ->
             connection_info=disks.dump_connection_info(attachment),
         )
     return True
+
+
+def _connect(api: ApiContext, server: Server, device: BlockDevice) -> Doc:
+    """Connect an incomplete attachment to the server's host, since it would block a new one, or else create one."""
+    volume, owner = device.volume_id or "", _get_owner_context(server)
+    for row in list_attachments(api, volume, server.uuid):
+        if row["status"] != "attached":
+            try:
+                return disks.connect(api, owner, server, row["id"], device.device_name)
+            except Conflict:  # it is connected already, beside a complete one
+                api.volumes.delete_attachment(None, row["id"])
+    return disks.attach(api, owner, server, volume, device.device_name, may_exist=False)
 
 
 def remove_lost(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:

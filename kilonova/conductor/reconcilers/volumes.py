@@ -17,19 +17,19 @@ from functools import partial
 from kilonova.cells.cell_databases import Cell
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
 from kilonova.clients.volumes import VolumeNotFound
+from kilonova.compute import host_evidence
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADATA_KEY
+from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADATA_KEY, list_attachments
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
-from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.guests import has_volume
+from kilonova.conductor.reconcilers.findings import Finding, apply_objection
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed, is_gone
 from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, reconciliation, servers
-from kilonova.db.queries import leak_evidence as evidence_queries
 from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow
+from kilonova.workflows.evidence import removals
 
 _INCOMPLETE_STATUSES = ("reserved", "attaching")
 _HINT = "Does the service user have the admin role, and is this the right endpoint?"
@@ -118,7 +118,18 @@ def _build_removal(api: ApiContext, attachment: Doc, server: ServerStateRow | No
     subject = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
     text = f"{subject}. Repair: delete attachment {attachment['id']}"
     repair = partial(repairs.delete_attachment, api, attachment)
-    return Finding(f"stray {attachment['id']}", text, repair, unproven=not proven, affects=None if proven else uuid)
+    finding = Finding(f"stray {attachment['id']}", text, repair, unproven=not proven, affects=None if proven else uuid)
+    return finding if is_gone(server) else apply_objection(finding, _check_removal(api, attachment))
+
+
+def _check_removal(api: ApiContext, attachment: Doc) -> removals.Objection | None:
+    """Ask the hosts about an attachment. The guest loses the volume with it, unless its block device has another."""
+    uuid, volume = attachment["instance"], attachment["volume_id"]
+    shown = (row for row in api.volumes.show(None, volume)["attachments"] if row["attachment_id"] == attachment["id"])
+    named = {each.attachment_id for cell in api.cells for each in block_devices.list_for_server(cell.database, uuid)}
+    has_another = any(each["id"] in named for each in list_attachments(api, volume, uuid))
+    host = next((row.get("host_name") for row in shown), None)
+    return removals.check_release(api, uuid, host, volume="" if has_another else volume)
 
 
 def _is_leaked(api: ApiContext, attachment: Doc) -> bool:
@@ -136,17 +147,12 @@ def _is_leaked(api: ApiContext, attachment: Doc) -> bool:
 
 
 def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
-    """Return whether a migration has replaced this volume attachment by another one that still exists.
-
-    The other attachment is the one in the server's block devices. A later migration would have deleted it, so its
-    existence proves that the block devices are up to date.
-    """
+    """Return whether the server's block devices name another attachment of the volume, which is complete."""
     server, own = attachment["instance"], set[tuple[str, str]]()
     for cell in api.cells:
         with cell.database.read() as connection:
-            if evidence_queries.get_last_migration_hosts(connection, server):
-                own |= reconciliation.get_attachments(connection, [server])
-    listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
+            own |= reconciliation.get_attachments(connection, [server])
+    listed = list_attachments(api, attachment["volume_id"], server) if own else []
     return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)
 
 
@@ -186,7 +192,8 @@ def _check_block_devices(api: ApiContext, state: ReconcilerState, listed_ids: se
             after = batch[-1].id
             for row in batch:
                 if row.attachment not in listed_ids and not state.pause(0):
-                    yield from isolate(f"Volume {row.volume}", _check_missing_attachment(api, cell, row))
+                    findings = isolate(f"Volume {row.volume}", _check_missing_attachment(api, cell, row))
+                    yield from (one for one in findings if not (row.is_failed and one.unproven))  # ERROR is no news
 
 
 def _check_missing_attachment(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> Iterator[Finding]:
@@ -214,11 +221,11 @@ def _check_missing_attachment(api: ApiContext, cell: Cell, row: VolumeAttachment
 def _check_freed_volume(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, subject: str) -> Finding:
     """Return the repair for a volume that the volume service has freed, which depends on whether the guest has it."""
     server = servers.get(cell.database, row.server)
-    in_guest = has_volume(api, server.host if server else None, row.server, row.volume)
-    if in_guest is None:
+    guest = host_evidence.ask(api, server.host, row.server).guest if server and server.host else None
+    if guest is None or guest.volumes is None:
         text = f"{subject} without an attachment, and no agent confirms that a guest has it. Repair: attach it again"
         return replace(_build_restoration(api, cell, row, text), unproven=True)
-    if in_guest:
+    if row.volume in guest.volumes:
         return _build_restoration(api, cell, row, f"{subject} without an attachment; it gets one")
     return _build_loss(api, cell, row, f"{subject}, which neither its guest nor the volume service shows as attached")
 

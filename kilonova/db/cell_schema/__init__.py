@@ -14,6 +14,7 @@ from kilonova.db.cell_schema.move_batches import move_batches
 from kilonova.db.cell_schema.servers import instance_addresses, instance_extra, instances, tags
 from kilonova.db.cell_schema.set_aside_guests import set_aside_guests
 from kilonova.db.cell_schema.shares import share_mapping
+from kilonova.db.cell_schema.stray_guests import stray_guests
 from kilonova.db.cell_schema.usage_audits import usage_audits
 from kilonova.db.cell_schema.volume_usages import volume_usages
 from kilonova.db.journal_schema import define_journal_tables
@@ -40,6 +41,7 @@ __all__ = [
     "services",
     "set_aside_guests",
     "share_mapping",
+    "stray_guests",
     "tags",
     "usage_audits",
     "volume_usages",

@@ -20,6 +20,11 @@ agents = sa.Table(
     sa.Column("last_seen_up", Timestamp, nullable=False),
     sa.Column("metrics_count", sa.BigInteger, nullable=False, server_default="0"),  # rises when new metrics are stored
     sa.Column("presumed_up_at", Timestamp),  # set during a broker outage; it counts as a heartbeat
+    # The rest is explained in `db.queries.restores`.
+    sa.Column("beat", sa.BigInteger, nullable=False, server_default="0"),  # the highest `AgentHeartbeat.number`
+    sa.Column("witness_count", sa.Integer),  # `report_count` at a conductor's last start, if the agent was up
+    sa.Column("restored_at", Timestamp),
+    sa.Column("unchecked", sa.Boolean, nullable=False, server_default=sa.false()),
 )
 
 services = sa.Table(

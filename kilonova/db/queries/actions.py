@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.core.context import Context
+from kilonova.core.context import Context, service_context
 from kilonova.db.cell_schema import instance_actions, instance_actions_events
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -78,6 +78,8 @@ _NEWEST = (
     .order_by(_A.id.desc())
     .limit(1)
 )
+FOLLOW_GUEST: Final = "follow_guest"
+"""The action that shows how a server's record was corrected."""
 MAX_PER_SERVER = 1000
 """The number of actions to keep for each server."""
 _OLDEST_TO_KEEP = (
@@ -98,9 +100,11 @@ _EVENTS = (
 )
 
 
-def start(connection: Connection, server: str, action: str, ctx: Context, *, first: bool = False) -> None:
-    """Record the start of an action. first: the server is new, so it has no old actions to delete."""
-    now = clock.utcnow()
+def start(
+    connection: Connection, server: str, action: str, ctx: Context, *, first: bool = False, at: datetime | None = None
+) -> None:
+    """Record the start of an action. first: the server is new, so it has no old actions to delete. at: if not now."""
+    now = at or clock.utcnow()
     _insert(
         connection,
         {
@@ -139,6 +143,14 @@ def record_finished(connection: Connection, server: str, action: str, ctx: Conte
             "updated_at": now,
         },
     )
+
+
+def record_note(connection: Connection, server: str, action: str, text: str) -> None:
+    """Record something that Kilonova has done by itself and at once, as an action whose event has these details."""
+    ctx = service_context(overwrite=False)
+    record_finished(connection, server, action, ctx)
+    open_event(connection, server, action, ctx.request_id, action, None)
+    close_events(connection, server, action, ctx.request_id, traceback=None, details=text[:255])
 
 
 def _insert(connection: Connection, row: dict[str, Any], *, prune: bool = True) -> None:

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.server import BlockDevice
-from kilonova.db.cell_schema import block_device_mapping
+from kilonova.db.cell_schema import block_device_mapping, stray_guests
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -20,6 +20,10 @@ _COLUMNS = tuple(_C[name] for name in FIELDS)
 _INSERT = sa.insert(block_device_mapping)
 _OF = sa.select(*_COLUMNS).where(_C.instance_uuid == sa.bindparam("b_uuid")).order_by(_C.id)
 _OF_VOLUME = sa.select(_C.instance_uuid).where(_C.volume_id == sa.bindparam("b_volume"))
+_OTHER_USERS = sa.union_all(
+    _OF_VOLUME.where(_C.instance_uuid != sa.bindparam("b_uuid"), _C.attachment_id.is_not(None)),
+    sa.select(stray_guests.c.guest_uuid),
+)
 _DELETE = sa.delete(block_device_mapping).where(_C.uuid == sa.bindparam("b_uuid"))
 _DELETE_OF = sa.delete(block_device_mapping).where(_C.instance_uuid == sa.bindparam("b_uuid"))
 _CHANGE = {
@@ -65,6 +69,11 @@ def list_servers_with_volume(database: Database, volume: str) -> list[str]:
     """Return the servers to which a volume is attached."""
     with database.read() as connection:
         return list(connection.execute(_OF_VOLUME, {"b_volume": volume}).scalars())
+
+
+def list_possible_users(connection: Connection, volume: str, besides: str) -> list[str]:
+    """Return the other servers that have a volume, and all stray guests."""
+    return list(connection.execute(_OTHER_USERS, {"b_volume": volume, "b_uuid": besides}).scalars())
 
 
 def update(connection: Connection, uuid: str, **values: Any) -> None:

@@ -1,4 +1,4 @@
-"""Queries of agents and their hosts: registration, heartbeats, host-to-agent lookup, and the hosts' cell mappings.
+"""Queries of agents and their hosts: registration, host-to-agent lookup, and the hosts' cell mappings.
 
 A host has a nova-compute service and a compute node in its cell's database, and a mapping in the API database.
 Functions that take a `Database` run their own transaction; those that take a connection are part of the caller's.
@@ -41,18 +41,6 @@ class AgentSuperseded(Conflict):
 
 
 @dataclass(frozen=True, slots=True)
-class HeartbeatResult:
-    """The result of recording a compute agent's heartbeat.
-
-    known: the agent is registered.
-    restarted: the heartbeat comes from a new process of the agent (it has a new epoch).
-    """
-
-    known: bool
-    restarted: bool = False
-
-
-@dataclass(frozen=True, slots=True)
 class RegistrationResult:
     """The result of registering a compute agent's hosts, as lists of host names.
 
@@ -69,16 +57,6 @@ class RegistrationResult:
 
 # -- agents
 
-_HEARTBEAT = (
-    agents.update()
-    .where(agents.c.id == sa.bindparam("agent"), agents.c.epoch == sa.bindparam("seen"))
-    .values(last_seen_up=sa.bindparam("now"), report_count=agents.c.report_count + 1)
-)
-_RENEW = (
-    agents.update()
-    .where(agents.c.id == sa.bindparam("agent"), agents.c.epoch < sa.bindparam("seen"))
-    .values(last_seen_up=sa.bindparam("now"), epoch=sa.bindparam("seen"), report_count=agents.c.report_count + 1)
-)
 _VERSION = (
     agents.update()
     .where(agents.c.id == sa.bindparam("agent"), agents.c.epoch <= sa.bindparam("seen"))
@@ -94,24 +72,6 @@ _RELEASE = (
 )
 _RELEASE_ONE = _RELEASE.where(services.c.host == sa.bindparam("of_host"))
 _DISABLED = sa.select(services.c.host).where(*_SERVED, services.c.disabled.is_(True))
-
-
-def record_heartbeat(db: Database, agent: str, epoch: int) -> HeartbeatResult:
-    """Record a compute agent's heartbeat.
-
-    epoch: identifies the agent's process, and grows with each restart. Raises AgentSuperseded if a newer process uses
-    the same agent id.
-    """
-    values = {"agent": agent, "seen": epoch, "now": clock.utcnow()}
-    with db.write() as connection:
-        if connection.execute(_HEARTBEAT, values).rowcount:
-            return HeartbeatResult(True)
-        if connection.execute(_RENEW, values).rowcount:
-            return HeartbeatResult(True, True)
-        newest = connection.execute(_EPOCH, {"agent": agent}).scalar()
-    if newest is None:
-        return HeartbeatResult(False)
-    raise AgentSuperseded(agent=agent, epoch=newest)
 
 
 def list_disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
@@ -354,6 +314,7 @@ def _build_service_row(host: str, agent: str, version: int, enable: bool) -> dic
 
 _AGENT_OF = (
     sa.select(agents.c.id, agents.c.epoch, AGENT_UP_AT.label("up_at"), services.c.forced_down, compute_nodes.c.stats)
+    .add_columns(agents.c.unchecked)
     .select_from(services.join(agents, agents.c.id == services.c.agent))
     .outerjoin(compute_nodes, compute_nodes.c.host == services.c.host)
     .where(services.c.host == sa.bindparam("host"), services.c.binary == COMPUTE, services.c.deleted.is_(False))
@@ -366,6 +327,7 @@ class HostAgent(NamedTuple):
     alive: its last heartbeat is recent, or it is presumed up during a broker outage.
     up: it is alive, and the host is not forced down.
     release: its release of Kilonova; None until it has reported the host.
+    unchecked: see `restores`.
     """
 
     agent: str
@@ -374,6 +336,7 @@ class HostAgent(NamedTuple):
     alive: bool
     forced_down: bool = False
     release: str | None = None
+    unchecked: bool = False
 
 
 def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent | None:
@@ -383,7 +346,9 @@ def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent
         return None
     alive = liveness.is_up(row.up_at, clock.utcnow(), down_time)
     release = releases.get_agent_release(json.loads(row.stats or "{}"))
-    return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive, bool(row.forced_down), release)
+    return HostAgent(
+        row.id, row.epoch, alive and not row.forced_down, alive, bool(row.forced_down), release, bool(row.unchecked)
+    )
 
 
 _HAS_AGENT = sa.select(agents.c.id).where(agents.c.id == sa.bindparam("of_agent"))

@@ -76,6 +76,9 @@ _LIVE = _COLUMNS.where(
 ).order_by(_M.id)
 
 _OF_SERVER = _COLUMNS.where(_M.instance_uuid == sa.bindparam("b_server"))
+_HAS_EFFECT = sa.or_(_M.migration_type != "evacuation", _M.status.in_(("done", "completed")))
+_MOVES = _OF_SERVER.where(_HAS_EFFECT).order_by(_M.id.desc())
+_LAST_MOVE = _MOVES.limit(1)
 _UNCONFIRMED = _OF_SERVER.where(_M.status.in_(UNCONFIRMED))
 _CONFIRMABLE = _OF_SERVER.where(_M.status.in_(("confirmed", *UNCONFIRMED)))
 _RESIZES = _OF_SERVER.where(_M.migration_type.in_(("resize", "migration"))).order_by(_M.id.desc()).limit(1)
@@ -131,6 +134,17 @@ def find_revertible(connection: Connection, server: str, host: str) -> Migration
     row = find_last_resize(connection, server)
     is_open = row is not None and row.status in ("post-migrating", "finished", "reverting")
     return row if row is not None and is_open and row.source_compute != host else None
+
+
+def list_for_server(connection: Connection, server: str) -> list[Migration]:
+    """Return the migrations of a server, newest first, except evacuations that have not succeeded."""
+    return [Migration(*row) for row in connection.execute(_MOVES, {"b_server": server})]
+
+
+def find_last_move(connection: Connection, server: str) -> Migration | None:
+    """Return the first result of `list_for_server`, or None."""
+    row = connection.execute(_LAST_MOVE, {"b_server": server}).first()
+    return None if row is None else Migration(*row)
 
 
 def get_last_resize_source(connection: Connection, server: str) -> str | None:

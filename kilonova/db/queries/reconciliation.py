@@ -36,7 +36,17 @@ _IDLE = (
     sa.not_(_IS_SET_ASIDE),
     _IS_OURS,
 )
-_IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.compute_id)
+_IDLE_COLUMNS = (
+    _I.id,
+    _I.uuid,
+    _I.host,
+    _I.vm_state,
+    _I.power_state,
+    _I.version,
+    _I.compute_id,
+    _I.vcpus,
+    _I.memory_mb,
+)
 _ON_HOSTS = sa.select(*_IDLE_COLUMNS).where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), *_IDLE)
 _INTERFACES_ON_HOSTS = _ON_HOSTS.with_only_columns(_I.uuid, _I.host, _I.network_info)
 _CREATED, _ID = sa.bindparam("b_created", type_=_I.created_at.type), sa.bindparam("b_id", type_=sa.Integer)
@@ -47,10 +57,12 @@ _IDLE_PAGE = (  # follows a partial index; ordering by id would read all deleted
     .limit(_CHUNK)
 )
 _D = cell_schema.block_device_mapping.c
+_IS_FAILED = _I.vm_state == "error"
 _VOLUMES = (
-    sa.select(_D.id, _D.uuid, _D.instance_uuid, _D.volume_id, _D.attachment_id)
+    sa.select(_D.id, _D.uuid, _D.instance_uuid, _D.volume_id, _D.attachment_id, _IS_FAILED)
     .join(cell_schema.instances, _I.uuid == _D.instance_uuid)
-    .where(_D.id > sa.bindparam("b_after"), _D.volume_id.is_not(None), _I.vm_state != "error", *_IDLE)
+    .where(_D.id > sa.bindparam("b_after"), _D.volume_id.is_not(None), sa.or_(~_IS_FAILED, _I.host.is_not(None)))
+    .where(*_IDLE)
     .order_by(_D.id)
     .limit(_CHUNK)
 )
@@ -93,12 +105,6 @@ _M = cell_schema.migrations.c
 _MOVES = sa.select(_M.uuid).where(_M.uuid.in_(sa.bindparam("b_uuids", expanding=True)), _M.status.in_(UNDER_WAY))
 _MOVING = sa.select(_M.instance_uuid).where(
     _M.instance_uuid.in_(sa.bindparam("b_uuids", expanding=True)), _M.status.in_(UNDER_WAY)
-)
-_LAST_MIGRATION = (
-    sa.select(_M.migration_type, _M.dest_compute)
-    .where(_M.instance_uuid == sa.bindparam("b_uuid"))
-    .order_by(_M.id.desc())
-    .limit(1)
 )
 _N, _S = cell_schema.compute_nodes.c, cell_schema.services.c
 _NODES = (
@@ -163,6 +169,8 @@ class IdleServerRow(NamedTuple):
     power_state: int
     version: int
     compute_id: str | None
+    vcpus: int
+    memory_mb: int
 
 
 class ServerPortsRow(NamedTuple):
@@ -181,6 +189,7 @@ class VolumeAttachmentRow(NamedTuple):
     server: str
     volume: str
     attachment: str | None
+    is_failed: bool
 
 
 class Agent(NamedTuple):
@@ -290,12 +299,6 @@ def find_active_migrations(connection: Connection, uuids: Sequence[str]) -> set[
 def find_migrating_servers(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the servers that have a migration in progress."""
     return {uuid for chunk in split_chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
-
-
-def was_live_migrated_to(connection: Connection, uuid: str, host: str) -> bool:
-    """Return whether the server's last migration, successful or not, was a live migration to `host`."""
-    last = connection.execute(_LAST_MIGRATION, {"b_uuid": uuid}).first()
-    return last is not None and tuple(last) == ("live-migration", host)
 
 
 def list_node_page(connection: Connection, after: int) -> list[Node]:

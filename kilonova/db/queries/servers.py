@@ -31,6 +31,9 @@ _BY_UUID_LOCKED = _BY_UUID_DELETED.with_for_update()
 _BY_UUIDS = sa.select(*COLUMNS).where(I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 _ON_HOST = sa.select(*COLUMNS).where(sa.and_(I.host == sa.bindparam("b_host"), I.deleted == sa.false()))
 _EXTRA = sa.select(instance_extra).where(instance_extra.c.instance_uuid.in_(sa.bindparam("b_uuids", expanding=True)))
+_WITH_EXTRA = _BY_UUID.add_columns(*(instance_extra.c[name] for name in ServerExtra.__struct_fields__)).outerjoin(
+    instance_extra, instance_extra.c.instance_uuid == I.uuid
+)
 _INSERT = sa.insert(instances)
 _INSERT_EXTRA = sa.insert(instance_extra)
 _INSERT_TAG = sa.insert(tags)
@@ -213,17 +216,25 @@ def get_extras(database: Database, uuids: Sequence[str]) -> dict[str, ServerExtr
     """Return the extra data of servers by uuid."""
     with database.read() as connection:
         rows = connection.execute(_EXTRA, {"b_uuids": list(uuids)})
-        return {
-            row.instance_uuid: ServerExtra(
-                user_data=row.user_data,
-                personality=msgspec.json.decode(row.personality) if row.personality else [],
-                trusted_certs=msgspec.json.decode(row.trusted_certs) if row.trusted_certs else None,
-                keypairs=msgspec.json.decode(row.keypairs) if row.keypairs else [],
-                numa_topology=row.numa_topology,
-                pci_requests=row.pci_requests,
-            )
-            for row in rows
-        }
+        return {row.instance_uuid: _to_extra(row) for row in rows}
+
+
+def get_with_extra(database: Database, uuid: str) -> tuple[Server | None, ServerExtra]:
+    """Return what `get` does, and the server's extra data."""
+    with database.read() as connection:
+        row = connection.execute(_WITH_EXTRA, {"b_uuid": uuid}).first()
+    return (None, ServerExtra()) if row is None else (from_row(row[: len(FIELDS)]), _to_extra(row))
+
+
+def _to_extra(row: Any) -> ServerExtra:
+    return ServerExtra(
+        user_data=row.user_data,
+        personality=msgspec.json.decode(row.personality) if row.personality else [],
+        trusted_certs=msgspec.json.decode(row.trusted_certs) if row.trusted_certs else None,
+        keypairs=msgspec.json.decode(row.keypairs) if row.keypairs else [],
+        numa_topology=row.numa_topology,
+        pci_requests=row.pci_requests,
+    )
 
 
 _SET_TOPOLOGY = (

@@ -122,9 +122,9 @@ def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_lease_lost(lambda: _release_unused_claims(api, uuids), at_end=True)
     pending, specs = request_queries.get_with_specs(api.cells.api, uuids)
-    placed = _find_in_cells(api, pending)
+    placed = _find_in_cells(api, pending, is_resumed=_is_resumed(run))
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
-        _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
+        _release_unused_claims(api, [uuid for uuid in uuids if uuid not in placed])
     unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
     if not unplaced:
         return Done(BootState(placed))
@@ -156,15 +156,20 @@ def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
     return Done(BootState(placed | dict(zip(unplaced, response.selections, strict=True))))
 
 
+def _is_resumed(run: BootRun) -> bool:
+    """Return whether the workflow may come from a restored backup."""
+    return run.epoch > 1 or run.age > _OLD_REQUEST_AGE_S
+
+
 def _find_in_cells(
-    api: ApiContext, pending: Mapping[str, request_queries.BuildRequest]
+    api: ApiContext, pending: Mapping[str, request_queries.BuildRequest], *, is_resumed: bool
 ) -> dict[str, tuple[Selection, ...]]:
     """Return the hosts of the `pending` servers that already exist in a cell, even as deleted servers.
 
-    Normally a server with a build request is in no cell, but a restored API database can break this rule. Only servers
-    with old build requests are looked up.
+    Normally a server with a build request is in no cell, but a restored API database can break this rule. Only the
+    servers of a resumed workflow are looked up.
     """
-    old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_REQUEST_AGE_S)]
+    old = list(pending) if is_resumed else []
     placed: dict[str, tuple[Selection, ...]] = {}
     for cell in api.cells.list_all() if old else ():
         for server in servers.get_many(cell.database, old):
@@ -195,7 +200,7 @@ def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
         if uuid in selections or fault is not None:
             by_cell.setdefault(_get_cell(selections.get(uuid)), []).append(request)
     for request in by_cell.get(CELL0, ()):
-        boot_volumes.release_volumes(api, run.ctx, request.server, request.devices)
+        boot_volumes.release_volumes(api, run.ctx, request.server, request.devices, unless_used=_is_resumed(run))
     for cell, build_requests in by_cell.items():
         _insert_servers(api, run, cell, build_requests, selections, specs, fault)
     mapped = _map_to_cells(api, run, selections)
@@ -418,7 +423,11 @@ def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
     _remove_unmapped(api, run, {}, in_cell0)
     for server in servers.get_many(api.cells.database(CELL0), sorted(in_cell0)):
         boot_volumes.release_volumes(
-            api, run.ctx, server, block_devices.list_for_server(api.cells.database(CELL0), server.uuid)
+            api,
+            run.ctx,
+            server,
+            block_devices.list_for_server(api.cells.database(CELL0), server.uuid),
+            unless_used=_is_resumed(run),
         )
     for uuid in in_cell0 & set(selections):
         _remove_from_cell(api, run, _get_cell(selections[uuid]), uuid)

@@ -21,7 +21,7 @@ from kilonova.core.pci.ports import describe_arq
 from kilonova.core.scheduling.port_resources import with_allocation
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import ServerExtra
-from kilonova.db.queries import compute_nodes, servers
+from kilonova.db.queries import block_devices, compute_nodes, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.create import group_policy
 from kilonova.workflows.create.build_devices import (
@@ -35,6 +35,7 @@ from kilonova.workflows.create.build_parameters import (
     Build,
     BuildRun,
     BuildState,
+    ServerDeletedDuringBuild,
     get_server,
     is_repeated,
 )
@@ -46,12 +47,15 @@ from kilonova.workflows.engine.step import (
     Done,
     Failure,
     Outcome,
+    Parked,
     Step,
+    StopUndo,
     Workflow,
     Write,
     declare,
 )
-from kilonova.workflows.steps import accelerators, agent_commands, port_devices, ports, user_token, vif_plugging
+from kilonova.workflows.evidence import undo_guards
+from kilonova.workflows.steps import accelerators, agent_commands, disks, port_devices, ports, user_token, vif_plugging
 from kilonova.workflows.steps.guest_spec import build_guest, store_choices
 
 
@@ -60,7 +64,14 @@ def build() -> Workflow[Build, BuildState]:
     """Build a server on its claimed host. If that host fails, retry on the next alternate host."""
     steps = (Alternates(_list_steps(), next_candidate=has_next_candidate, retriable=is_retriable),)
     return Workflow(
-        "build", Build, BuildState, steps, on_done=complete, on_failed=on_failed, former_names=(WITH_ACCELERATORS,)
+        "build",
+        Build,
+        BuildState,
+        steps,
+        on_done=complete,
+        on_failed=on_failed,
+        former_names=(WITH_ACCELERATORS,),
+        before_undo=guard_undo,
     )
 
 
@@ -247,9 +258,9 @@ def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
 
 def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> Spawn:
-    database = api.cells.database(run.database)
-    server = get_server(api, run)
-    extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
+    server, extra = servers.get_with_extra(api.cells.database(run.database), run.subject)
+    if server is None:
+        raise ServerDeletedDuringBuild(server=run.subject)
     vifs = run.state.vifs
     network_info.load_floating_ips(api, run.database, run.subject, vifs)
     guest = build_guest(api, server, extra, vifs, run.state.disks, _decrypt_password(api, run))
@@ -322,7 +333,7 @@ def skip_plug_if_running(api: ApiContext, run: BuildRun) -> Done[BuildState] | N
 def complete(api: ApiContext, run: BuildRun) -> Write:
     """Set the volumes to "in-use" and the server to ACTIVE."""
     for attachment in run.state.attachments:
-        api.volumes.complete_attachment(run.ctx, attachment)
+        disks.complete(api, run, attachment)
     host = _get_host(run)
 
     def write(connection: Connection) -> None:
@@ -341,8 +352,39 @@ def complete(api: ApiContext, run: BuildRun) -> Write:
     return write
 
 
+def guard_undo(api: ApiContext, run: BuildRun) -> Parked | StopUndo | None:
+    """Keep the rollback from removing a guest that may have been used, or its ports and volumes."""
+    step = run.failure.step if run.failure else ""
+    may_run = step == "plug" or (step == "spawn" and not vif_plugging.should_start_paused(api, run.state.vifs))
+    hosts = [_get_host(run), *(selection.host for selection in run.params.selections)]
+    return undo_guards.guard(api, run, hosts, may_run=may_run and run.step == "spawn")
+
+
+def _keep_guest(run: BuildRun) -> Write:
+    """Give the server the guest that its rollback has left alone. It is in ERROR unless that runs."""
+    host, power_state = run.notes[undo_guards.KEPT]
+    selection = next(selection for selection in run.params.selections if selection.host == host)
+    values = {
+        "vm_state": states.ACTIVE if power_state == states.RUNNING else states.ERROR,
+        "task_state": None,
+        "power_state": power_state or states.NOSTATE,
+        "launched_at": clock.utcnow(),
+    }
+    place = {"host": host, "node": selection.node, "compute_id": selection.provider_uuid}
+
+    def write(connection: Connection) -> None:
+        devices = [device for device in block_devices.read(connection, run.subject) if device.volume_id]
+        attachments = [{"id": one.volume_id, "delete_on_termination": one.delete_on_termination} for one in devices]
+        servers.update(connection, run.subject, place | {"attachments": attachments})
+        servers.update(connection, run.subject, values, not_tasks=_BEING_DELETED)
+
+    return write
+
+
 def on_failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless the user has cancelled the build."""
+    if undo_guards.KEPT in run.notes:
+        return _keep_guest(run)
     group_policy.store_decision(api, run, failure)
     clear_volume_ids = release_volumes(api, run)
 

@@ -9,6 +9,7 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import second_guest
 from kilonova.compute.servers.storage import block_device_volumes, boot_volumes
 from kilonova.compute.servers.storage.block_device_volumes import CREATING_STATUSES
 from kilonova.core.errors import KilonovaError
@@ -63,6 +64,8 @@ def prepare_devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
         volume = volumes[device.uuid] = _get_or_create_volume(api, run, server, device, may_exist=may_exist)
         if device.volume_id is None:
             created[device.uuid] = volume["id"]
+        if device.source_type == "volume":
+            second_guest.check_volume(api, run.subject, volume["id"])
         if volume["status"] not in ("available", "in-use", "reserved", "attaching", *CREATING_STATUSES):
             raise VolumeCreationFailed(volume=volume["id"], state=volume["status"])
     for volume in volumes.values():

@@ -17,7 +17,10 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection
 from typing import Any
 
+import msgspec
+
 from kilonova.bus import agent_features
+from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.interface import Bus
 from kilonova.bus.rpc_method import Call
 from kilonova.core.concurrency.pool import Executor
@@ -42,6 +45,7 @@ class OpenCommand:
 
     epoch: identifies the run of the agent's process to which the command was last sent, and changes when the agent
         restarts; None while the command is queued.
+    ticket: the one with which the request is sent.
     omissions: the number of consecutive agent heartbeats that did not list the command.
     """
 
@@ -52,6 +56,7 @@ class OpenCommand:
     request: Any
     ctx: Context
     agent: str
+    ticket: CommandId
     epoch: int | None = None
     omissions: int = 0
     backoff: float = FIRST_RESEND_S
@@ -78,14 +83,21 @@ class CommandOutbox:
         self._by_workflow: dict[tuple[str, str], set[str]] = {}
 
     def open(
-        self, workflow: tuple[str, str], host: str, id_: str, row: Call[Any, Any], request: Any, ctx: Context
+        self,
+        workflow: tuple[str, str],
+        host: str,
+        id_: str,
+        row: Call[Any, Any],
+        request: Any,
+        ctx: Context,
+        complete: Callable[[CommandId], CommandId] = lambda ticket: ticket,
     ) -> bool:
         """Send a workflow's command to a host's compute agent, or queue it if the agent has too many in flight.
 
         Returns False if the host never had an agent. A pending command with the same id but a different request is
         replaced; that happens after the workflow has changed owners.
 
-        row: the RPC method. Raises AgentTooOld.
+        row: the RPC method. complete: returns the ticket to send; called once for a command. Raises AgentTooOld.
         """
         address = self._find_agent(host)
         if address is None:
@@ -96,7 +108,7 @@ class CommandOutbox:
             if existing is not None and existing.request == request:
                 return True
         self.close(id_)
-        command = OpenCommand(id_, workflow, host, row, request, ctx, address.agent)
+        command = OpenCommand(id_, workflow, host, row, request, ctx, address.agent, complete(request.ticket))
         with self._lock:
             self._commands[id_] = command
             self._by_workflow.setdefault(workflow, set()).add(id_)
@@ -200,7 +212,8 @@ class CommandOutbox:
             command.timer = self._timers.after(command.backoff, self._pool.submit, self._resend_overdue, command)
             command.backoff = min(LAST_RESEND_S, command.backoff * 2)
         try:
-            self._bus.cast(command.row, command.request, to=command.agent, ctx=command.ctx)
+            request = msgspec.structs.replace(command.request, ticket=command.ticket)
+            self._bus.cast(command.row, request, to=command.agent, ctx=command.ctx)
         except KilonovaError as error:
             LOG.info(
                 "command %s %s could not be sent to %s, trying again later: %s",

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.interface import Bus
+from kilonova.core.concurrency.pool import Executor
 from kilonova.db.queries.workflows.journal_statements import JournalTables
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
+from kilonova.workflows.engine.run import ActiveRun
 from kilonova.workflows.engine.step import Failure, Run, Step, Workflow
 
 
@@ -79,3 +82,32 @@ class NullRecorder:
         self, connection: Connection, run: Run[Any, Any], workflow: Workflow[Any, Any], error: Failure | None
     ) -> None:
         pass
+
+
+class RecordGuard:
+    """Protects guests from workflows whose database may be older than the hosts. This base class never objects."""
+
+    def poll(self, pool: Executor, on_change: Callable[[], object]) -> None:
+        """Start the checks that are due in `pool`. on_change: called if a result differs."""
+
+    def needs_check(self, name: str) -> bool:
+        """Return whether workflows of this name are worth a statement that may reveal lost commits."""
+        return False
+
+    def on_heartbeat(self, *, is_outdated: bool = False) -> None:
+        """Let the next `poll` look again, if a heartbeat can end a doubt or has raised one."""
+
+    def count_restores(self, database: str) -> int:
+        """Return a number that changes when the workflows of a database must be loaded again."""
+        return 0
+
+    def admits(self, database: str, workflow: str) -> bool:
+        """Return whether a workflow may run, or must wait for evidence from hosts."""
+        return True
+
+    def on_lost_commit(self, database: str) -> None:
+        """Act on the knowledge that a database has lost a commit of this conductor."""
+
+    def add_record(self, run: ActiveRun, ticket: CommandId) -> CommandId:
+        """Return the ticket of a command with the record that the host is to keep."""
+        return ticket

@@ -32,11 +32,13 @@ from kilonova.workflows.engine import step_runner
 from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import to_event_payload
 from kilonova.workflows.engine.compensations import Compensations
-from kilonova.workflows.engine.context import EngineContext, Recorder
+from kilonova.workflows.engine.context import EngineContext, Recorder, RecordGuard
 from kilonova.workflows.engine.housekeeping import create_housekeeper, prune
-from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_entry, reload
+from kilonova.workflows.engine.journal import commit, has_lost_commit
 from kilonova.workflows.engine.leases import Leases
+from kilonova.workflows.engine.recent_ends import RecentEnds
 from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
+from kilonova.workflows.engine.run_loader import RunLoader
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.state_machine import Checkpoint
 from kilonova.workflows.engine.step import CANCEL, COMMAND, CommandFailed, DeliveredEvent, Workflow
@@ -63,17 +65,16 @@ class Engine:
         pool: Executor | None = None,
         timers: Timers | None = None,
         settings: EngineSettings | None = None,
+        guard: RecordGuard | None = None,
     ) -> None:
         self.settings = s = settings or EngineSettings()
         self.me, self.host = me, host or me
-        self._api = api
-        self._plans = Plans(workflows)
+        self._api, self._guard = api, guard or RecordGuard()
         self._pool = pool or runtime.get().create_pool("workflow", self.settings.threads, service="conductor")
         self._timers: Timers = timers or TimerThread("deadlines")
         self._lock = threading.Lock()
         self._entries: dict[tuple[str, str], Entry] = {}
         self._ready: FairQueue[Entry] = FairQueue()  # workflows that wait for a thread
-        self._without_plan: set[tuple[str, str]] = set()
         self._journals: dict[str, sql.Journal] = {}
         self._leases = Leases(self.journal, self.host)
         self._stopped = False
@@ -83,7 +84,7 @@ class Engine:
         self.outbox = CommandOutbox(
             api.bus, api.agent_of, self._timers, self._pool, limit=self.settings.commands_per_agent
         )
-        self._callbacks = EngineCallbacks(me, self._read_events, self._commit_note, self._open_command, self._wake_here)
+        callbacks = EngineCallbacks(me, self._read_events, self._commit_note, self._open_command, self._wake_here)
         self._compensations = Compensations(self.journal, self._pool)
         self._services = step_runner.EngineServices(
             api,
@@ -95,6 +96,8 @@ class Engine:
             self._on_ended,
             self.settings.unjournaled_s,
         )
+        self._loader = RunLoader(Plans(workflows), self._services, callbacks)
+        self._ends = RecentEnds(self.settings.retain_s)
 
     def start(self) -> None:
         """Resume this conductor's unfinished workflows, then start the housekeeping thread."""
@@ -168,6 +171,8 @@ class Engine:
         in_hand: ids of the commands that the agent is working on.
         """
         self.outbox.on_heartbeat(agent, epoch, in_hand)
+        self._guard.on_heartbeat()
+        self._guard.poll(self._pool, self._recheck_entries)
 
     @property
     def live(self) -> int:
@@ -186,6 +191,7 @@ class Engine:
 
     def recover(self) -> None:
         """Take an ownership lease in every database, and resume the workflows owned before this conductor's restart."""
+        self._guard.poll(self._pool, self._recheck_entries)
         for name in self._api.databases():
             self._leases.write(name, self.settings.lease_s)
             self._adopt_own(name)
@@ -200,20 +206,22 @@ class Engine:
 
         Also runs the cleanup callbacks of ended workflows. Returns the number of workflows and callbacks found.
         """
+        self._guard.poll(self._pool, self._recheck_entries)
         count = self._compensations.poll()
         for name in self._api.databases():
             journal = self.journal(name)
             with journal.database.read() as connection:
                 ids = journal.list_orphans(connection, limit)
             for id_ in ids:
-                if (name, id_) not in self._entries and (name, id_) not in self._without_plan:
+                if (name, id_) not in self._entries and (name, id_) not in self._loader.without_plan:
                     count += 1
                     self.wake(name, id_)
         return count
 
     def sweep(self) -> None:
-        """Resume waiting workflows that have events in the database, in case a wake-up message was lost."""
+        """Resume the workflows whose wake-up message was lost, and those whose end the database has lost."""
         for name in self._api.databases():
+            self._adopt_own(name)
             journal = self.journal(name)
             with journal.database.read() as connection:
                 ids = journal.list_parked_with_events(connection)
@@ -288,10 +296,11 @@ class Engine:
     def _run_until_parked(self, entry: Entry) -> float | None:
         """Advance a workflow until it waits or ends. Returns the retry delay in seconds after an error, else None."""
         try:
-            self._advance(entry)
+            return self._advance(entry)
         except sql.LostWorkflow as error:
             LOG.warning("%s", error)
             self._drop(entry)
+            self._pool.submit(self._look_for_lost_commit, entry.database, entry.id, entry.epoch or 0)
             run, inbox = entry.run, entry.inbox
             if run is not None and inbox:  # agents sent these reports here before the new owner was known
                 for event in inbox:
@@ -313,12 +322,24 @@ class Engine:
             return wait
         return None
 
-    def _advance(self, entry: Entry) -> None:
+    def _look_for_lost_commit(self, database: str, workflow: str, epoch: int) -> None:
+        if has_lost_commit(self.journal(database), workflow, epoch):
+            self._guard.on_lost_commit(database)
+            self.wake(database, workflow)
+
+    def _advance(self, entry: Entry) -> float | None:
         with preserved():
             while True:
-                run = self._get_owned_run(entry)
+                if not self._is_admitted(entry):
+                    return self.settings.admit_s
+                is_new, run = entry.epoch is None, entry.run or self._load_run(entry)
                 if run is None:
-                    return
+                    return None
+                journal = self.journal(entry.database)
+                if is_new and self._ends.reveal_loss(entry, journal, read=self._guard.needs_check(run.name)):
+                    self._ends.clear()
+                    self._guard.on_lost_commit(entry.database)
+                    continue
                 run.ctx.update_store()
                 with self._lock:
                     entry.waits = frozenset()
@@ -330,44 +351,15 @@ class Engine:
                 runnable = step_runner.run_step(self._services, run)
                 run.expired = False
                 if not runnable or self._stopped:
-                    return
+                    return None
                 run_token.yield_to_waiters()
 
     def _load_run(self, entry: Entry) -> ActiveRun | None:
-        journal = self.journal(entry.database)
-        entry.stale = False  # before loading the row, whose `eventful` may set it again
-        if entry.epoch is not None:
-            entry.run = reload(journal, entry, lambda row: self._create_run(entry, row))
-            return entry.run
-        entry.run = self._claim(entry, journal)
-        if entry.run is None:
+        journal, is_new = self.journal(entry.database), entry.epoch is None
+        entry.run = self._loader.load(entry, journal)
+        if entry.run is None and is_new:
             self._hand_to_owner(entry, journal)
         return entry.run
-
-    def _claim(self, entry: Entry, journal: sql.Journal) -> ActiveRun | None:
-        begin = partial(step_runner.begin, self._services)
-        try:
-            return claim(journal, entry, lambda row: self._create_run(entry, row), begin)
-        except WriteFailed as error:
-            entry.epoch, cause = None, error.cause
-            if step_runner.should_retry(cause, entry.failures):
-                raise cause from error
-        except BaseException:
-            entry.epoch = None
-            raise
-        return claim(journal, entry, lambda row: self._create_failed_run(entry, row, cause), begin)
-
-    def _create_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
-        decoded = read_entry(row, self._plans)
-        if decoded is None:
-            self._without_plan.add(entry.key)
-        return None if decoded is None else ActiveRun(entry, row, *decoded, self._callbacks)
-
-    def _create_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
-        run = self._create_run(entry, row)
-        if run is not None and run.checkpoint.fresh:
-            run.checkpoint = step_runner.fail_at_start(run, error)
-        return run
 
     def _hand_to_owner(self, entry: Entry, journal: sql.Journal) -> None:
         """Forget a workflow that this conductor failed to take over, and notify the owning conductor, if any."""
@@ -419,6 +411,7 @@ class Engine:
 
     def _on_ended(self, run: ActiveRun, others: list[sql.WorkflowSummary]) -> None:
         LOG.info("workflow %s %s of %s ended: %s", run.name, run.id, run.subject, run.checkpoint.state)
+        self._ends.add(run.entry)
         self._drop(run.entry)
         self._wake_receivers(run.database, others, "ended", run.id)
 
@@ -454,7 +447,8 @@ class Engine:
         commit(self.journal(run.database), run, checkpoint)
 
     def _open_command(self, run: ActiveRun, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
-        if not self.outbox.open(run.entry.key, ticket.host, ticket.id, row, request, run.ctx):
+        complete = partial(self._guard.add_record, run)
+        if not self.outbox.open(run.entry.key, ticket.host, ticket.id, row, request, run.ctx, complete):
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
 
     def _wake_here(self, database: str, workflow: str) -> bool:
@@ -462,17 +456,17 @@ class Engine:
             self.wake(database, workflow)
         return here
 
-    def _get_owned_run(self, entry: Entry) -> ActiveRun | None:
-        """Return the in-memory state of a workflow if this conductor owns the workflow, else None.
-
-        If the lease has expired in the meantime, the workflow is claimed again.
-        """
+    def _is_admitted(self, entry: Entry) -> bool:
+        """Return whether a workflow may run now. After a lapse of the lease or a restore, it must be claimed again."""
         if self._leases.has_ended(entry.database):
             self._renew_lease(entry.database)
-        lapses = self._leases.count_lapses(entry.database)
+        lapses = self._leases.count_lapses(entry.database) + self._guard.count_restores(entry.database)
         if entry.lapses != lapses:
-            entry.run, entry.epoch, entry.stale, entry.lapses = None, None, True, lapses
-        return entry.run or self._load_run(entry)
+            entry.run, entry.epoch, entry.stale, entry.lapses, entry.admitted = None, None, True, lapses, False
+        entry.admitted = entry.admitted or self._guard.admits(entry.database, entry.id)
+        if not entry.admitted:
+            self.outbox.close_all(entry.key)
+        return entry.admitted
 
     def _renew_lease(self, name: str) -> None:
         if self._leases.write(name, self.settings.lease_s):
@@ -488,8 +482,8 @@ class Engine:
             if (name, id_) not in self._entries:
                 self.wake(name, id_)
 
-    def _recheck_entries(self, name: str) -> None:
-        """Queue all in-memory workflows of the named database, so that each is reclaimed or else dropped."""
+    def _recheck_entries(self, name: str | None = None) -> None:
+        """Queue the in-memory workflows of a database, or of all, so that each is reclaimed or else dropped."""
         with self._lock:
-            for entry in [entry for entry in self._entries.values() if entry.database == name]:
+            for entry in [entry for entry in self._entries.values() if name in (None, entry.database)]:
                 self._schedule(entry)

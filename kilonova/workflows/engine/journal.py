@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from datetime import datetime
 
+from kilonova.core import clock
 from kilonova.db.queries.workflows import journal as sql
 from kilonova.db.queries.workflows import journal_statements
 from kilonova.sql.connection import Connection
@@ -50,11 +52,11 @@ def commit(
     If this checkpoint ends the workflow, returns the other unfinished workflows on the same object (usually a server).
     Raises LostWorkflow, WriteFailed or a database error; `run` then keeps its previous checkpoint.
     """
-    before, others = run.checkpoint, []
+    before, others, now = run.checkpoint, [], clock.utcnow()
     run.checkpoint = checkpoint  # before the writes, which read the new state from the run
     try:
         with journal.database.write() as connection:
-            _write_checkpoint(journal, connection, run, checkpoint, wake_ms)
+            _write_checkpoint(journal, connection, run, checkpoint, wake_ms, now)
             journal.consume(connection, consume)
             if not keep_events:
                 journal.delete_events(connection, run.subject, keep=("cancel", "ended"))
@@ -65,6 +67,7 @@ def commit(
     except BaseException:
         run.checkpoint = before
         raise
+    run.entry.written_at = now
     return others
 
 
@@ -94,7 +97,8 @@ def claim(
         )
         run.checkpoint = checkpoint
         log = stored_steps.encode(run.name, run.plan, checkpoint)
-        epoch = journal.take_ownership(connection, row, state=checkpoint.state, step=checkpoint.step, log=log)
+        entry.written_at = now = clock.utcnow()
+        epoch = journal.take_ownership(connection, row, state=checkpoint.state, step=checkpoint.step, log=log, at=now)
         entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
         for write in writes:
             _execute(write, connection)
@@ -124,7 +128,12 @@ def read_entry(row: sql.Row, plans: stored_steps.Plans) -> tuple[Plan, Checkpoin
 
 
 def _write_checkpoint(
-    journal: sql.Journal, connection: Connection, run: ActiveRun, checkpoint: Checkpoint, wake_ms: int | None
+    journal: sql.Journal,
+    connection: Connection,
+    run: ActiveRun,
+    checkpoint: Checkpoint,
+    wake_ms: int | None,
+    now: datetime,
 ) -> None:
     failure = checkpoint.log.failure
     journal.write(
@@ -136,6 +145,8 @@ def _write_checkpoint(
         log=stored_steps.encode(run.name, run.plan, checkpoint),
         wake_ms=wake_ms,
         error=None if failure is None else f"{failure.step}: {failure.code}: {failure.text}",
+        at=now,
+        after=run.entry.written_at,
     )
 
 
@@ -159,3 +170,10 @@ def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -
     elif run.may_have_events:
         journal.delete_events(connection, run.subject)
     return others
+
+
+def has_lost_commit(journal: sql.Journal, workflow: str, epoch: int) -> bool:
+    """Return whether this conductor's write to a workflow has failed although nobody else has taken the workflow."""
+    with journal.database.read() as connection:
+        row = journal.load(connection, workflow)
+    return row is not None and row.epoch <= epoch and row.state in journal_statements.LIVE

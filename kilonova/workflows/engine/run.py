@@ -37,7 +37,9 @@ class Entry:
 
     Ownership.
     epoch: the workflow's count of owners; None until it is claimed.
-    lapses: how often the conductor's lease had expired when it was claimed.
+    lapses: how often the conductor's lease had expired, or a restore was noticed, when it was claimed.
+    written_at: the time of its last commit.
+    admitted: `RecordGuard.admits` has let it run since then.
     dropped: this conductor no longer runs it.
 
     Execution.
@@ -74,6 +76,8 @@ class Entry:
     failures: int = 0
     outage: Exception | None = None
     lapses: int = 0
+    written_at: datetime | None = None
+    admitted: bool = False
     project: str = ""
     source: seeded_random.RandomSource | None = None
 

@@ -226,12 +226,25 @@ def finish_undo(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
 
 
+def skip_undos(checkpoint: Checkpoint, now: int) -> Checkpoint:
+    """Return the checkpoint of a rollback that stops here, and continues with the workflow's failure handler."""
+    log = msgspec.structs.replace(checkpoint.log, since=now, tries=0, waits=(), back=Rollback(0), end="undone")
+    return Checkpoint("undoing", -1, log)
+
+
 def finish_cleanup(checkpoint: Checkpoint, now: int, failure: Failure | None = None) -> Checkpoint:
     """Return the last checkpoint of a failed workflow. failure: why its failure handler was given up."""
     log = checkpoint.log
     if log.tries:  # a handler that succeeds at once gets no entry
         log = _append_period(log, build_period(log, CLEANUP, "abandoned" if failure else "done", now, failure))
     return Checkpoint(log.end or "undone", max(0, checkpoint.step), log)
+
+
+def get_position(step: int, log: Log) -> tuple[int, ...]:
+    """Return numbers that rise with each step, undo and retry of a workflow, but not with a new owner or a wait."""
+    if log.end:
+        return log.attempt, 2, 0, log.tries
+    return (log.attempt, 0, step, log.tries) if log.back is None else (log.attempt, 1, -step, log.tries)
 
 
 def needs_candidate(checkpoint: Checkpoint) -> bool:

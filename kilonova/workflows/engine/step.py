@@ -50,6 +50,8 @@ ENDED = "ended"
 MOVED_TO: Final = "moved_to"
 """Name of the note that replaces `run.order.host`, if a workflow cancelled by this run has moved the server."""
 
+AWAITED_HOST: Final = "host"
+"""Name of a wait, key = the host, for a silent host that may run the server's guest. No such event is delivered."""
 TRIES: Final = 6
 """How often most steps are tried when another service is unavailable: for half a minute, in which it can restart."""
 
@@ -95,6 +97,10 @@ class Parked:
     waits: Sequence[tuple[str, str]] = ()
     seconds: float = 60.0
     write: Write | None = None
+
+
+class StopUndo:
+    """The outcome of `Workflow.before_undo` that skips all remaining undos. The failure handler runs next."""
 
 
 Outcome = Done[State] | Parked | None
@@ -352,6 +358,8 @@ class Workflow(Generic[Params, State]):
 
     on_error(api, run, failure) runs after a failure past the point of no return; it defaults to on_failed. If either of
     these two raises, it is retried with back-off, up to HOOK_TRIES tries.
+
+    before_undo(api, run): called before each call of an undo. It returns None to go on.
     """
 
     name: str
@@ -366,6 +374,7 @@ class Workflow(Generic[Params, State]):
     irreversible: bool = False
     former_names: tuple[str, ...] = ()
     former_steps: Mapping[str, str] = field(default_factory=dict)
+    before_undo: Callable[[Any, Run[Params, State]], Parked | StopUndo | None] | None = None
 
     def __post_init__(self) -> None:
         if not getattr(getattr(self.state, "__struct_config__", None), "omit_defaults", True):

@@ -34,6 +34,7 @@ from kilonova.workflows.engine.step import (
     Parked,
     Step,
     StepFailed,
+    StopUndo,
     Write,
 )
 
@@ -127,7 +128,10 @@ def _call_step(services: EngineServices, run: ActiveRun, step: Step[Any, Any]) -
     try:
         if _is_cancelled(run):
             raise Cancelled()
-        outcome = (step.undo if run.undoing else step.do)(services.api, run)
+        guard = run.plan.workflow.before_undo if run.undoing else None
+        if isinstance(objection := guard(services.api, run) if guard else None, StopUndo):
+            return _commit_transition(services, run, state_machine.skip_undos(run.checkpoint, now_ms()), ())
+        outcome = objection or (step.undo if run.undoing else step.do)(services.api, run)
         return _handle_outcome(services, run, step, outcome)
     except sql.LostWorkflow:
         raise

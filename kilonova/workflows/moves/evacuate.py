@@ -94,7 +94,17 @@ def evacuate() -> Workflow[Move, MoveState]:
             tries=10,
         ),
     )
-    return Workflow("evacuate", Move, MoveState, steps, "switch", on_done, on_failed, on_error)
+    return Workflow(
+        "evacuate",
+        Move,
+        MoveState,
+        steps,
+        "switch",
+        on_done,
+        on_failed,
+        on_error,
+        before_undo=finish_on_destination.guard_undo,
+    )
 
 
 class AlreadyMigrated(Conflict):

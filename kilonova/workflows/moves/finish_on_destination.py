@@ -24,8 +24,21 @@ from kilonova.core.pci.placement import get_providers
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import block_devices, console_tokens, servers, shares
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.step import NOTHING, TRIES, AnyRun, Done, Failure, Outcome, Step, StepFunction, Write
+from kilonova.workflows.engine.step import (
+    NOTHING,
+    TRIES,
+    AnyRun,
+    Done,
+    Failure,
+    Outcome,
+    Parked,
+    Step,
+    StepFunction,
+    StopUndo,
+    Write,
+)
 from kilonova.workflows.engine.step_runner import Cancelled
+from kilonova.workflows.evidence import undo_guards
 from kilonova.workflows.moves.connect_destination import build_destination_server, revoke_shares
 from kilonova.workflows.moves.state import (
     MoveRun,
@@ -145,6 +158,13 @@ def restore_source_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
 
 def _get_awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
     return () if run.params.stopped else run.state.vifs
+
+
+def guard_undo(api: ApiContext, run: MoveRun) -> Parked | StopUndo | None:
+    """Keep a rollback from removing the guest on the destination, if it runs unknown to the journal."""
+    destination, source = run.state.destination, run.state.source
+    is_elsewhere = destination is not None and source is not None and destination.host not in (None, source.host)
+    return undo_guards.guard(api, run, [str(destination.host)] if destination and is_elsewhere else [], is_move=True)
 
 
 # -- the server's row ------------------------------------------------------------------------------------------------

@@ -90,17 +90,20 @@ class _RunProxy:
         return msgspec.structs.replace(ticket, step=self._step or ticket.step)
 
 
-def _wait_for_agents(act: StepFunction[Any, Any], *hosts: agent_commands.HostGetter) -> StepFunction[Any, Any]:
+def _wait_for_agents(
+    act: StepFunction[Any, Any], *hosts: agent_commands.HostGetter, is_located: bool = False
+) -> StepFunction[Any, Any]:
     """Wrap a command step so that it does not give up while the agents of all these hosts are unreachable.
 
-    An operator ends the wait by forcing one of the hosts down, and so does an action that cancels the workflow.
+    Either host may have the only guest, also one that is forced down. So only a delete or an evacuation ends the wait.
+    is_located: the guest's place is known, so it also ends if a host is forced down, or by any cancellation.
     """
 
     def do(api: ApiContext, run: Any) -> Outcome[MoveState]:
         names = [host(run) or "" for host in hosts]
         agents = map(api.agent_of, names)
-        silent = all(agent is not None and not (agent.alive or agent.forced_down) for agent in agents)
-        if silent and run.event(CANCEL, run.id) is None:
+        silent = all(agent is not None and not (agent.alive or (is_located and agent.forced_down)) for agent in agents)
+        if silent and (run.event(CANCEL, run.id) is None or not (is_located or _is_given_up(api, run))):
             for name in names:
                 agent_commands.restart_downtime(run, name)
             run.note(_WAITED_NOTE, [run.step, run.epoch, run.elapsed])
@@ -108,6 +111,12 @@ def _wait_for_agents(act: StepFunction[Any, Any], *hosts: agent_commands.HostGet
         return act(api, _RunProxy(run, waited=waited if place == [run.step, run.epoch] else 0.0))
 
     return do
+
+
+def _is_given_up(api: ApiContext, run: MoveRun) -> bool:
+    """Return whether a later action does without the guest."""
+    server = servers.get(api.cells.database(run.database), run.subject)
+    return server is None or server.task_state in ("deleting", "rebuilding")
 
 
 # -- before the guest is sent ----------------------------------------------------------------------------------------
@@ -172,13 +181,21 @@ def migrate(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 def find_guest(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Abort the migration, and find out which host has the guest, asking the source first, then the destination."""
+    source, destination = (api.agent_of(host(run) or "") for host in (get_source_host, get_destination_host))
+    if (
+        run.notes.get(_SOURCE_UNREACHABLE_NOTE) == "agent_down"
+        and source
+        and source.alive
+        and not (destination and destination.alive)
+    ):
+        run.note(_SOURCE_UNREACHABLE_NOTE, None)
     if _SOURCE_UNREACHABLE_NOTE not in run.notes:
         try:
             return _monitor(api, run)
         except CommandFailed as error:
             if error.error_code not in _UNKNOWN_RESULT_CODES:
                 return None
-            run.note(_SOURCE_UNREACHABLE_NOTE, True)
+            run.note(_SOURCE_UNREACHABLE_NOTE, error.error_code)
     if has_moved(run) or live.POST_COPY in run.notes:
         return _switch_to_destination(api, run, {"phase": "left"})
     return _wait_for_agents(_clear_destination, get_destination_host)(api, run)
@@ -311,6 +328,7 @@ land: Final = _wait_for_agents(
         done=_store_power_state,
     ),
     get_destination_host,
+    is_located=True,
 )
 
 

@@ -124,7 +124,17 @@ def resize() -> Workflow[Move, MoveState]:
             tries=10,
         ),
     )
-    return Workflow("resize", Move, MoveState, steps, "switch", on_resize_done, on_resize_failed, on_resize_error)
+    return Workflow(
+        "resize",
+        Move,
+        MoveState,
+        steps,
+        "switch",
+        on_resize_done,
+        on_resize_failed,
+        on_resize_error,
+        before_undo=finish_on_destination.guard_undo,
+    )
 
 
 @declare

@@ -23,6 +23,7 @@ from kilonova.core.server import Server
 from kilonova.core.server_location import Location
 from kilonova.db.queries import block_devices, migrations, reconciliation, servers
 from kilonova.workflows.engine.step import Outcome, StepFunction
+from kilonova.workflows.evidence import removals
 from kilonova.workflows.moves import allocations
 from kilonova.workflows.moves.state import MoveRun, MoveState
 
@@ -59,7 +60,7 @@ def sync_volumes(
     )
     used = {device.attachment_id for device in devices}
     moved = {disk.volume_id for disk in devices} | {disk.volume_id for disk in before or run.state.source_disks}
-    unused = [row["id"] for row in attachments if row["id"] not in used and row["volume_id"] in moved]
+    unused = removals.select_replaced([row for row in attachments if row["volume_id"] in moved], devices)
     if unused:
         check() if check else run.note("unused_attachments", unused)
     for row in attachments:

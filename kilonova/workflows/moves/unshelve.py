@@ -71,7 +71,17 @@ def unshelve() -> Workflow[Move, MoveState]:
             tries=10,
         ),
     )
-    return Workflow("unshelve", Move, MoveState, steps, "switch", on_unshelve_done, on_failed, on_unshelve_error)
+    return Workflow(
+        "unshelve",
+        Move,
+        MoveState,
+        steps,
+        "switch",
+        on_unshelve_done,
+        on_failed,
+        on_unshelve_error,
+        before_undo=finish_on_destination.guard_undo,
+    )
 
 
 @declare

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from kilonova.bus.guest_commands import Power, guest_power
+from kilonova.bus.guest_commands import CLOSING, Power, guest_power
 from kilonova.bus.rpc_method import Call
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
@@ -21,6 +21,7 @@ from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 from kilonova.workflows.engine.commands import RequestBuilder, command
 from kilonova.workflows.engine.step import COMMAND, AnyRun, CommandFailed, Done, Outcome, Parked, StepFunction
+from kilonova.workflows.evidence import undo_guards
 from kilonova.workflows.steps.disks import HostUnreachable
 
 LOG = logging.getLogger(__name__)
@@ -81,15 +82,16 @@ def build_start_step(
 ) -> StepFunction[Any, Any]:
     """Wrap a step of a build so that another host is tried if the agent stays down, unless the guest may run there.
 
-    runs_guest(api, run): whether the step's command lets the guest run. A silent host may have executed it.
+    runs_guest(api, run): whether the step's command lets the guest run. A silent host may have executed it, so the step
+    then waits until the host responds or is forced down.
     """
 
     def do(api: ApiContext, run: AnyRun) -> Outcome[Any]:
         def give_up(_run: AnyRun, target_host: str) -> Outcome[Any]:
             agent = hosts.get_agent_uncached(api, target_host)
             if agent is not None and not agent.forced_down and runs_guest(api, run):
-                text = "The agent of the chosen host is down. It may have started the guest, so no other host is tried."
-                raise CommandFailed("agent_down", text, retriable=False)
+                wait = undo_guards.wait_for_host(run, target_host)
+                return Parked((*wait.waits, (COMMAND, run.ticket(target_host).id)), wait.seconds)
             return try_another_host(run, target_host)
 
         return while_agent_up(act, host, give_up, wait_if_unserved=False)(api, run)
@@ -112,7 +114,7 @@ def build_creation_undo(
     def undo(api: ApiContext, run: AnyRun) -> Outcome[Any]:
         def give_up(_run: AnyRun, target_host: str) -> Outcome[Any]:
             if (agent := api.agent_of(target_host)) is not None:
-                ticket = msgspec.structs.replace(run.ticket(target_host), step="closing")
+                ticket = msgspec.structs.replace(run.ticket(target_host), step=CLOSING)
                 _cast(api, run, guest_power, Power(ticket, "shutdown", 0, if_there=True), agent.agent)
             return leave_guest(run, target_host)
 
@@ -148,7 +150,7 @@ def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: RequestB
     """
     agent = api.agent_of(host) if host else None
     if host and agent is not None and agent.alive:
-        _cast(api, run, row, build(api, run, msgspec.structs.replace(run.ticket(host), step="closing")), agent.agent)
+        _cast(api, run, row, build(api, run, msgspec.structs.replace(run.ticket(host), step=CLOSING)), agent.agent)
 
 
 def _cast(api: ApiContext, run: AnyRun, row: Call[Any, Any], request: Any, agent: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from kilonova.bus.calls import Connector, GetConnector, host_connector
@@ -19,12 +20,13 @@ from kilonova.compute.servers.storage.block_device_volumes import (
 )
 from kilonova.core import json
 from kilonova.core.context import Context
-from kilonova.core.errors import TryAgain, Unavailable
+from kilonova.core.errors import KilonovaError, TryAgain, Unavailable
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine.step import Write
+from kilonova.workflows.engine.step import AnyRun, Write
+from kilonova.workflows.evidence import history
 
 LOG = logging.getLogger(__name__)
 
@@ -121,6 +123,19 @@ def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, devi
     if connector is None:
         return api.volumes.show_attachment(ctx, attachment)
     return api.volumes.update_attachment(ctx, attachment, connector)
+
+
+def complete(api: ApiContext, run: AnyRun, attachment: str) -> None:
+    """Set a connected attachment's volume to "in-use".
+
+    After a restore, the volume service may lack the attachment, or its connection. A reconciler then repairs it.
+    """
+    if not history.is_restored(run.epoch):
+        api.volumes.complete_attachment(run.ctx, attachment)
+        return
+    with suppress(KilonovaError):
+        if api.volumes.show_attachment(run.ctx, attachment)["status"] == "attaching":
+            api.volumes.complete_attachment(run.ctx, attachment)
 
 
 def _get_server_connector(api: ApiContext, ctx: Context, server: Server, device: str | None) -> dict[str, Any] | None:

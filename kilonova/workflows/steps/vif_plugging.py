@@ -6,10 +6,14 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from kilonova.compute import host_evidence
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network.port_binding import Vif, is_ready
+from kilonova.core import states
 from kilonova.core.errors import KilonovaError
+from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked, StepFunction
+from kilonova.workflows.evidence import history
 
 LOG = logging.getLogger(__name__)
 
@@ -52,6 +56,8 @@ def wait_until_plugged(
     def do(api: ApiContext, run: AnyRun) -> Outcome[Any]:
         if not should_start_paused(api, vifs(run)):
             return Done()
+        if history.is_restored(run.epoch) and _is_running(api, run):  # the network service may be restored too
+            return resume(api, run)
         awaited = list_unplugged(vifs(run))
         failed = [port for port in awaited if _has_failed_event(run, port)]
         plugged = run.notes.get("plugged", ())
@@ -78,6 +84,15 @@ def wait_until_plugged(
         return resume(api, run)
 
     return do
+
+
+def _is_running(api: ApiContext, run: AnyRun) -> bool:
+    """Return whether the guest that a build or a rebuild has started paused is running already."""
+    server = servers.get(api.cells.database(run.database), run.subject)
+    if server is None or server.host is None or hasattr(run.params, "migration"):
+        return False
+    guest = host_evidence.ask(api, server.host, run.subject).guest
+    return guest is not None and guest.power_state == states.RUNNING
 
 
 def _has_failed_event(run: AnyRun, port: str) -> bool:

@@ -52,7 +52,7 @@ def test_up_and_status(tmp_path):
     command = [sys.executable, "-c", COMMAND]
     for _start in ("first", "second"):
         with up(tmp_path / "state", *NETWORKS, command=command) as cloud:
-            check(cloud.said(), 840, UP)
+            check(cloud.said(), 870, UP)
             words = ["status", "--state-dir", cloud.state_dir]
             status = subprocess.run([*command, *words], capture_output=True, text=True, check=True)
     assert status.stdout.endswith("problems     none\n")
@@ -62,10 +62,10 @@ def test_up_and_status(tmp_path):
 @pytest.mark.parametrize(
     ("modules", "limit"),
     [
-        (f"{SERVICE}, kilonova.wiring.agent, kilonova.virt.simulated.driver", 300),
+        (f"{SERVICE}, kilonova.wiring.agent, kilonova.virt.simulated.driver", 310),
         (f"{SERVICE}, kilonova.wiring.scheduler", 415),
-        (f"{SERVICE}, kilonova.wiring.conductor", 575),
-        ("kilonova.wsgi.compute", 590),
+        (f"{SERVICE}, kilonova.wiring.conductor", 605),
+        ("kilonova.wsgi.compute", 605),
         ("kilonova.wsgi.placement", 225),
     ],
     ids=["agent", "scheduler", "conductor", "api", "placement"],

@@ -35,11 +35,15 @@ class Intents:
     """The requests that may still have effects."""
 
     def __init__(self, cloud):
-        self._cloud, self._open = cloud, []
+        self._cloud, self._open, self.has_overridden = cloud, [], False
 
     def add(self, intent):
         """Note a request before it is sent, because its effects may precede the response."""
         intent.is_interrupted = not all(map(self._cloud.is_running, self._cloud.machines.keys() - self._cloud.lost))
+        if intent.server in services.list_busy_servers(self._cloud):  # it may override a command that goes on
+            for earlier in self.find(intent.server, POWER):
+                if earlier.name in ("pause", "suspend", "os-stop"):
+                    earlier.is_interrupted, self.has_overridden = True, True
         self._open.append(intent)
 
     def answer(self, intent, *, is_refused):

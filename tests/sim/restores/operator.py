@@ -7,6 +7,7 @@ from kilonova.bus import calls
 from kilonova.compute import services as compute_services
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.actions import ROWS, WrongState
+from kilonova.compute.servers.resize import SourceHostDown
 from kilonova.core import states
 from kilonova.core.context import service_context
 from kilonova.core.errors import KilonovaError
@@ -87,8 +88,10 @@ class Operator:
         if server is None or server.host != host or cloud.machines[host].on or host not in forced_down:
             return
         if server.vm_state == states.RESIZED:
-            self._send("revertResize", uuid, partial(move_requests.revert, cloud, uuid), {POWER, NEWER_DISK})
-            return
+            error = self._send("revertResize", uuid, partial(move_requests.revert, cloud, uuid), {POWER, NEWER_DISK})
+            has_guest = any(guest.spec.uuid == uuid for guest in cloud.driver.list_all_guests())
+            if has_guest or not isinstance(error, SourceHostDown):  # else both hosts are lost
+                return
         # It gives up the disks on hosts that are down, and no others.
         is_given_up = any(place in forced_down for place in self._rules.list_holders(uuid) or [host])
         error = self._send("evacuate", uuid, partial(move_requests.evacuate, cloud, uuid), [DISK] * is_given_up)

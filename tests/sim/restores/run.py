@@ -107,7 +107,7 @@ class Director:
         """Advance the clock, if all is quiet, so that the deadlines in the backup pass."""
         cloud, runner = self._cloud, self._runner
         is_quiet = all(thread.is_over for thread in self._threads) and not services.list_busy_servers(cloud)
-        if self._plan.age and is_quiet:
+        if self._plan.age and is_quiet and not self._intents.has_overridden:
             self._story.tell(f"{self._plan.age} s pass")
             runner.seconds += self._plan.age
             runner.sleep(2)

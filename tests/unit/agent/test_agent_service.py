@@ -17,7 +17,7 @@ from kilonova.bus.guest_commands import Destroy
 from kilonova.bus.in_process import LocalBus
 from kilonova.bus.interface import NoConsumer
 from kilonova.core.errors import NotFound
-from kilonova.db.queries import hosts, services
+from kilonova.db.queries import heartbeats, hosts, services
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import TIMEOUT, wait_until
@@ -75,7 +75,7 @@ def test_only_new_hosts_are_reported_after_a_restart(cloud: Cloud, agent: Agent)
 
 
 def test_a_process_whose_agent_was_started_again_elsewhere_takes_no_more_commands(cloud: Cloud, agent: Agent) -> None:
-    hosts.record_heartbeat(cloud.cell, "a1", agent.epoch + 1)
+    heartbeats.record_heartbeat(cloud.cell, "a1", agent.epoch + 1)
     beat(agent)
     with pytest.raises(NoConsumer):
         cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")

@@ -120,7 +120,7 @@ def test_a_heartbeat_of_an_unknown_agent_triggers_host_reports(rig: ConductorHar
 
 def test_a_heartbeat_reaches_the_open_commands(rig: ConductorHarness) -> None:
     rig.report("h1")
-    assert untimed(rig.beat(in_hand=("w/s/1",))) == HeartbeatReply()
+    assert untimed(rig.beat(in_hand=("w/s/1",))) == HeartbeatReply(stored=True)
     assert rig.seen == [("a1", 1, ("w/s/1",))]
 
 

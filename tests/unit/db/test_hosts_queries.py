@@ -5,7 +5,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.db.cell_schema import agents, compute_nodes, services
-from kilonova.db.queries import hosts
+from kilonova.db.queries import heartbeats, hosts
 from kilonova.db.queries.services import list_services, set_disabled
 from kilonova.sql.engine import Database
 from tests.sql_statements import recorded
@@ -56,7 +56,7 @@ def test_a_host_that_comes_with_another_agent_belongs_to_it(cell: Database) -> N
 def test_a_host_cannot_be_taken_over_until_its_agent_is_down(cell: Database, fake_clock) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
     fake_clock.seconds = 60
-    hosts.record_heartbeat(cell, "a1", 1)
+    heartbeats.record_heartbeat(cell, "a1", 1)
     fake_clock.seconds = 119
     done = hosts.register(cell, "a2", 1, 74, nodes("h1", "h2"), down_time=60)
     assert (done.new, done.refused, done.others) == (("h2",), ("h1",), (("h1", "a1"),))
@@ -93,17 +93,17 @@ def test_registering_says_which_hosts_are_disabled(cell: Database) -> None:
 def test_a_heartbeat_is_one_statement_whatever_the_number_of_hosts(cell: Database) -> None:
     hosts.register(cell, "a1", 1, 74, nodes(*(f"h{number}" for number in range(50))))
     with recorded(cell) as statements:
-        assert hosts.record_heartbeat(cell, "a1", 1) == hosts.HeartbeatResult(True)
+        assert heartbeats.record_heartbeat(cell, "a1", 1) == heartbeats.HeartbeatResult(True)
     assert statements.verbs == ["UPDATE", "COMMIT"]
 
 
 def test_a_heartbeat_of_a_new_epoch_is_a_restart_and_of_an_old_epoch_is_refused(cell: Database) -> None:
-    assert hosts.record_heartbeat(cell, "a1", 5) == hosts.HeartbeatResult(False)
+    assert heartbeats.record_heartbeat(cell, "a1", 5) == heartbeats.HeartbeatResult(False)
     hosts.register(cell, "a1", 5, 74, nodes("h1", "h2"))
-    assert hosts.record_heartbeat(cell, "a1", 6) == hosts.HeartbeatResult(True, True)
-    assert hosts.record_heartbeat(cell, "a1", 6) == hosts.HeartbeatResult(True)
+    assert heartbeats.record_heartbeat(cell, "a1", 6) == heartbeats.HeartbeatResult(True, True)
+    assert heartbeats.record_heartbeat(cell, "a1", 6) == heartbeats.HeartbeatResult(True)
     with pytest.raises(hosts.AgentSuperseded):
-        hosts.record_heartbeat(cell, "a1", 5)
+        heartbeats.record_heartbeat(cell, "a1", 5)
     with pytest.raises(hosts.AgentSuperseded):
         hosts.register(cell, "a1", 5, 74, nodes("h3"))
     assert count(cell, services) == 2
@@ -127,7 +127,7 @@ def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: D
     assert hosts.register(cell, "a1", 1, 74, nodes("h1")).new == ()
     assert hosts.check_host_count(cell, "a1", 1)
     fake_clock.seconds = 95
-    hosts.record_heartbeat(cell, "a1", 1)
+    heartbeats.record_heartbeat(cell, "a1", 1)
     with cell.read() as connection:
         up = {row.host: row.is_up(clock.utcnow(), 60) for row in list_services(connection)}
     assert up == {"h1": True, "h2": False}
@@ -161,7 +161,7 @@ def test_the_directory_sees_at_once_that_an_agent_is_up_again(cell: Database, fa
     directory = hosts.AgentDirectory(lambda: (cell,), 60)
     fake_clock.seconds = 61
     assert not directory.find_agent("h1").up
-    hosts.record_heartbeat(cell, "a1", 1)
+    heartbeats.record_heartbeat(cell, "a1", 1)
     assert directory.find_agent("h1").up
 
 
@@ -169,7 +169,7 @@ def test_a_lookup_that_overlaps_a_restart_of_the_agent_is_not_cached(cell: Datab
     def restart_after_lookup(host: str) -> hosts.HostAgent | None:
         del directory._look_up
         found = directory._look_up(host)
-        hosts.record_heartbeat(cell, "a1", 2)
+        heartbeats.record_heartbeat(cell, "a1", 2)
         directory.clear_cache()
         return found
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from kilonova.core import clock, liveness
-from kilonova.db.queries import hosts, services
+from kilonova.db.queries import heartbeats, hosts, services
 from kilonova.sql.engine import Database
 from tests.support.clock import AdjustableClock
 from tests.unit.db.sample_rows import nodes
@@ -43,7 +43,7 @@ def test_a_compute_service_is_up_by_its_agents_heartbeat(full: Database) -> None
     assert find(full).is_up(clock.utcnow(), 60)
     with clock.use(AdjustableClock(seconds=61)):
         assert not find(full).is_up(clock.utcnow(), 60)
-    hosts.record_heartbeat(full, "a1", 1)
+    heartbeats.record_heartbeat(full, "a1", 1)
     found = find(full)
     assert found.report_count == 1
     assert found.updated_at == found.last_seen_up

@@ -3,7 +3,7 @@
 import pytest
 
 from kilonova.cmd.takeover import deployments
-from kilonova.db.queries import hosts, takeover
+from kilonova.db.queries import heartbeats, hosts, takeover
 from kilonova.db.queries import way_back as stored
 from kilonova.sql.engine import Database
 from kilonova.takeover import way_back
@@ -38,7 +38,7 @@ def test_a_switch_keeps_the_way_back_and_adoption_is_no_change(nova, kilonova):
         nodes = [dict(row._mapping) for row in connection.execute(hosts.compute_nodes.select())]
     reported = [{name: node[name] for name in ("host", "uuid", *hosts._REPORTED)} for node in nodes]
     hosts.register(cell, "agent", 1, 1, reported)
-    hosts.record_heartbeat(cell, "agent", 1)
+    heartbeats.record_heartbeat(cell, "agent", 1)
     cell.dispose()
     kilonova.sql("cell1", "UPDATE instances SET power_state = 1, version = version + 1")
     assert UNCHANGED in describe(kilonova)

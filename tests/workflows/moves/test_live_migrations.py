@@ -10,6 +10,7 @@ from kilonova.bus.live_migration import Plan
 from kilonova.compute import services
 from kilonova.compute.servers import external_events, lock_and_reset
 from kilonova.compute.servers.lookup import find
+from kilonova.compute.servers.second_guest import GuestMayBeElsewhere
 from kilonova.core import clock, ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, servers
@@ -127,14 +128,17 @@ def test_a_host_that_has_just_been_set_up_again_can_be_the_destination(cloud: Cl
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
 
 
-def test_when_both_hosts_are_down_and_forced_down_the_server_is_in_error(cloud: Cloud, moving: str) -> None:
+def test_when_both_hosts_are_down_and_forced_down_the_first_to_return_decides(cloud: Cloud, moving: str) -> None:
     cloud.stop_agent()
     for host in (HOST, OTHER):
         force_down(cloud, host)
-    cloud.run()
+    cloud.run(until=lambda: cloud.clock.seconds > 600)
+    with pytest.raises(GuestMayBeElsewhere):
+        request_action(cloud, moving, "reboot-hard")
     cloud.start_agent()
+    cloud.run()
     _reconcile(cloud)
-    assert end(cloud, moving) == ("error", HOST, states.ERROR)
+    assert end(cloud, moving)[2] == states.ACTIVE
 
 
 def test_the_destination_decides_if_the_source_cannot_say_how_it_ended(

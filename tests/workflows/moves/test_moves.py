@@ -26,7 +26,7 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.fake_manila import share
 from tests.workflows.invariants import assert_stable, get_live_servers, guests, running_twice
 from tests.workflows.move_requests import after
-from tests.workflows.repairs import apply_findings
+from tests.workflows.repairs import apply_findings, run_twice
 from tests.workflows.scenario_runner import FaultPoints, ScenarioRunner
 from tests.workflows.scenarios import (
     add_accelerators,
@@ -223,6 +223,7 @@ def test_a_migration_that_has_lost_its_workflow_ends_and_releases_its_source(clo
     move_requests.reset(cloud, server)
     for _ in range(3):
         later(cloud, 601, "migrations", "allocations", "guests")
+    assert apply_findings(cloud, "guests") == 1, "nobody has confirmed that the original may go"
     assert_stable(cloud)
 
 
@@ -260,10 +261,10 @@ def test_a_port_on_the_source_of_a_move_is_bound_to_the_host_of_its_server(cloud
     assert_stable(cloud)
 
 
-def test_a_port_on_a_host_that_no_move_explains_is_bound_again_only_by_an_operator(cloud: Cloud) -> None:
+def test_a_port_on_a_host_that_no_move_explains_is_bound_again_because_both_hosts_agree(cloud: Cloud) -> None:
     server = after(cloud, booted(cloud)[0])
     cloud.network.update_port(server.network_info[0]["id"], {"binding:host_id": min(HOSTS - {str(server.host)})})
-    assert apply_findings(cloud, "ports") == 1
+    assert run_twice(cloud, "ports") == 1
     assert_stable(cloud)
 
 

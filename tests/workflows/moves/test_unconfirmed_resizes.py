@@ -5,6 +5,7 @@ from unittest import mock
 import pytest
 
 from kilonova.agent import commands, guest_versions
+from kilonova.agent.record_keeper import RecordKeeper
 from kilonova.bus.calls import COMMANDS
 from kilonova.bus.guest_commands import CommandId, DiscardGuestVersion, Power, guest_discard, guest_power
 from kilonova.compute.servers import lock_and_reset
@@ -188,7 +189,8 @@ def test_a_soft_deletion_keeps_the_original_if_the_copy_is_missing(cloud):
 def reverted_since_the_backup(cloud, *, on_one_host):
     before, now = resized(cloud, server_bound_to_its_host(cloud), resize_on_its_host) if on_one_host else resized(cloud)
     database_backups.save(cloud, "resized")
-    after(cloud, now.uuid, revert)
+    with mock.patch.object(RecordKeeper, "save"):  # as in earlier releases; otherwise the record follows the guest
+        after(cloud, now.uuid, revert)
     database_backups.restore(cloud, "resized", set(database_backups.FILES) - {"guests"})
     cloud.run()
     return before

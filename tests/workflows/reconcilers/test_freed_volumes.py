@@ -38,7 +38,7 @@ def test_a_freed_volume_that_the_guest_lacks_stays_free(cloud):
 
 def test_an_operator_decides_about_a_freed_volume_if_the_agent_does_not_tell(cloud, monkeypatch):
     _, (disk,) = attach_and_free(cloud)
-    monkeypatch.setattr(commands, "_list_volumes", lambda *_: None)
+    monkeypatch.setattr(commands, "_list_devices", lambda *_: (None, None))
     assert [finding.reason for finding in pending(cloud, "volumes")] == [NO_EVIDENCE]
     assert apply_findings(cloud, "volumes") == 1
     assert volumes(cloud)[disk][0] == "in-use"

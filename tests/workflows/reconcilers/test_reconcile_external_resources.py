@@ -8,7 +8,9 @@ import msgspec
 import pytest
 import sqlalchemy as sa
 
+from kilonova.compute.servers import second_guest
 from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY
+from kilonova.compute.servers.second_guest import VolumeInGuest
 from kilonova.compute.servers.storage.block_device_volumes import DEVICE_METADATA_KEY
 from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
@@ -84,12 +86,15 @@ def test_a_volume_that_counts_as_free_is_attached_again_to_the_server_that_has_i
     assert [entry["id"] for entry in assert_stable(cloud)[uuid].attachments] == [disk]
 
 
-def test_a_volume_that_another_server_has_by_now_is_taken_from_the_first(cloud: Cloud, disk: str) -> None:
+def test_a_volume_that_another_server_has_by_now_is_taken_from_the_first(cloud, disk, monkeypatch):
     first, second = booted(cloud, 2)
     attach(cloud, first, disk)
     cloud.run()
     (attachment,) = attachments(cloud)
     cloud.volumes.delete_attachment(None, attachment)
+    with pytest.raises(VolumeInGuest):
+        attach(cloud, second, disk)
+    monkeypatch.setattr(second_guest, "check_volume", lambda *_: None)  # as another user of the volume service can
     attach(cloud, second, disk)
     cloud.run()
     assert apply_findings(cloud, "volumes") == 1
@@ -201,6 +206,7 @@ def test_a_guest_that_our_agent_made_for_a_server_that_nobody_knows_is_removed_b
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.instances).values(uuid=ids.new_uuid()))
+    cloud.process.agent._state.records.delete(*guests(cloud).pop())  # with it, the guest could be a server again
     assert repaired(cloud, "guests") == 1  # the server that has no guest is in ERROR
     assert [server.vm_state for _, server in get_live_servers(cloud).values()] == ["error"]
     assert [server for server, _ in guests(cloud)] == [uuid]

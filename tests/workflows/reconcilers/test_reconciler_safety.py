@@ -32,6 +32,7 @@ from tests.workflows.invariants import (
     allocations,
     assert_stable,
     attachments,
+    get_live_servers,
     get_server,
     guests,
     ports,
@@ -135,8 +136,10 @@ def test_a_restored_cell_database_costs_no_guest_port_attachment_or_allocation(c
         run_twice(cloud)
     after = guests(cloud), ports(cloud), attachments(cloud), {row for row in allocations(cloud) if row[0] == new}
     assert after == before
-    counts = {name: len(pending(cloud, name)) for name in ("guests", "ports", "volumes", "allocations", "mappings")}
-    assert counts == {"guests": 2, "ports": 3, "volumes": 2, "allocations": 1, "mappings": 1}
+    assert not [
+        one for name in ("guests", "ports", "volumes", "allocations", "mappings") for one in pending(cloud, name)
+    ]
+    assert set(get_live_servers(cloud)) == {moved, grown, new}
 
 
 def test_servers_survive_a_cell_database_that_was_empty_for_a_while(cloud):

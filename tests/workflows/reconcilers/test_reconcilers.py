@@ -138,7 +138,7 @@ def test_an_agent_that_serves_two_cells_is_checked_for_each(cloud: Cloud, monkey
     assert [uuid in finding.text for finding in guest_checks.find(cloud.api, state)] == [True]
 
 
-def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cloud: Cloud) -> None:
+def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_followed(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     arrived_at = str(get_live_servers(cloud)[uuid][1].host)
     source = next(host for host in cloud.driver.hosts() if host != arrived_at)
@@ -146,7 +146,9 @@ def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cl
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.instances).values(host=source, vm_state="error"))
         c.execute(cell_schema.migrations.insert().values(uuid=ids.new_uuid(), instance_uuid=uuid, **migration))
-    assert cloud.rounds.run("guests") == 0
+    assert cloud.rounds.run("guests") == 1
+    server = get_live_servers(cloud)[uuid][1]
+    assert (server.host, server.vm_state) == (arrived_at, "active")
     assert [guest.server for guest in cloud.driver.guests(arrived_at)] == [uuid]
 
 

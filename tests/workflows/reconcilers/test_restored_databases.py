@@ -10,30 +10,16 @@ from collections.abc import Callable
 import pytest
 
 from kilonova.compute.servers.network.port_binding import unbind
-from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
+from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.core.server import Server
 from tests.workflows.cloud import Cloud
 from tests.workflows.database_backups import FILES, restore, save
 from tests.workflows.invariants import assert_stable, get_live_servers, guests, volumes
-from tests.workflows.repairs import pending, reconcile_manually
+from tests.workflows.move_requests import force_all_down
+from tests.workflows.repairs import pending, reconcile_for_five_minutes, reconcile_manually
 from tests.workflows.scenarios import attach, boot, booted, detach, from_volume, port, remove, request_action, volume
 
 pytestmark = pytest.mark.slow(sample=2)
-
-
-def reconcile_for_five_minutes(cloud: Cloud) -> None:
-    """Run the reconcilers for five simulated minutes, at the longest intervals that the conductor uses."""
-    begun = cloud.clock.seconds
-    due = {row.name: begun + INITIAL_DELAY_S + number for number, row in enumerate(RECONCILERS)}
-    while (first := min(due.values())) < begun + 300:
-        cloud.clock.seconds = max(cloud.clock.seconds, first)
-        cloud.work()
-        for row in RECONCILERS:
-            if due[row.name] <= cloud.clock.seconds:
-                cloud.rounds.run(row.name)
-                cloud.run()
-                due[row.name] = cloud.clock.seconds + row.interval * 1.2
-    assert cloud.clock.seconds < begun + 310
 
 
 def repair_by_hand(cloud: Cloud) -> None:
@@ -114,7 +100,7 @@ def test_a_server_got_its_cell_after_the_api_database_was_copied(cloud: Cloud, v
     save(cloud, "old")
     if vm_state == "error":
         cloud.stop_agent()
-        cloud.clock.seconds += 100  # so that no host is up
+        force_all_down(cloud)
     cloud.run()
     cloud.clock.seconds += 100
     restore(cloud, "old", ["api"])

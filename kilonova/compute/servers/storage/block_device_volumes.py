@@ -83,13 +83,22 @@ def detach(api: ApiContext, owner: Context, server: str, device: BlockDevice) ->
     return volume
 
 
-def release_volumes(api: ApiContext, owner: Context, server: str, devices: Iterable[BlockDevice]) -> bool:
+def release_volumes(
+    api: ApiContext, owner: Context, server: str, devices: Iterable[BlockDevice], *, unless_used: bool = False
+) -> bool:
     """Detach the volumes of a server that will not be built, and delete the volumes created for it.
+
+    unless_used: the records say that no host was ever chosen. A completed attachment then shows that they are older
+    than a guest, which keeps its volumes.
 
     Returns False if a volume is still being created, as Cinder cannot delete it until that finishes.
     """
-    finished = True
-    for device in select_volume_devices(devices):
+    finished, devices = True, select_volume_devices(devices)
+    if unless_used and devices:
+        attachments = api.volumes.list_attachments(None, all_tenants=True, instance_id=server)
+        if any(attachment["status"] == "attached" for attachment in attachments):
+            return True
+    for device in devices:
         volume = detach(api, owner, server, device)
         if volume is not None and device.source_type != "volume":
             finished &= delete_created(api, volume)

@@ -108,13 +108,16 @@ def _build_owner_context(server: Server, ctx: Context) -> Context:
     return Context(user_id=server.user_id, project_id=server.project_id, request_id=ctx.request_id, overwrite=False)
 
 
-def release_volumes(api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice]) -> None:
+def release_volumes(
+    api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice], *, unless_used: bool = False
+) -> None:
     """Detach the volumes of a server that will not be built, and delete the volumes created for it.
 
-    If that cannot finish now, a workflow completes it later.
+    If that cannot finish now, a workflow completes it later. unless_used: see `block_device_volumes.release_volumes`.
     """
     try:
-        if block_device_volumes.release_volumes(api, _build_owner_context(server, ctx), server.uuid, devices):
+        owner = _build_owner_context(server, ctx)
+        if block_device_volumes.release_volumes(api, owner, server.uuid, devices, unless_used=unless_used):
             return
     except KilonovaError as error:
         LOG.warning("Failed to release the volumes of server %s; will retry: %s", server.uuid, error.text)

@@ -10,7 +10,7 @@ from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.crash_safe_call import begin_call
-from kilonova.compute.servers import actions, agent_rpc, lookup, migration_setup
+from kilonova.compute.servers import actions, agent_rpc, lookup, migration_setup, second_guest
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.storage import device_names, volume_zones
 from kilonova.core import ids, states
@@ -119,6 +119,7 @@ def attach(
     _check_action(api, ctx, server, "attach-volume", shelved_allowed)
     volume = api.volumes.show(ctx, volume_id)
     _check_volume(volume, server, list_attachments(api, found), multiattach)
+    second_guest.check_volume(api, server.uuid, volume["id"])
     if server.vm_state == states.SHELVED_OFFLOADED and (tag or volume.get("multiattach")):
         raise AttachInvalid(volume=volume_id, why="an offloaded server takes no volume with a tag or with multiattach")
     if not api.settings.cross_az_attach:

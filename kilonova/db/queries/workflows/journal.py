@@ -223,7 +223,9 @@ class Journal:
         row = connection.execute(self._statements.claim, {"b_id": workflow, "me": self.me}).first()
         return None if row is None else Row(*row)
 
-    def take_ownership(self, connection: Connection, row: Row, *, state: str, step: int, log: str) -> int:
+    def take_ownership(
+        self, connection: Connection, row: Row, *, state: str, step: int, log: str, at: datetime | None = None
+    ) -> int:
         """Make this conductor the owner of a workflow locked by `claim`, and write its state, step and log.
 
         Returns the workflow's ownership epoch, which later writes must pass. Raises LostWorkflow if another conductor
@@ -237,7 +239,7 @@ class Journal:
             "state": state,
             "step": step,
             "log": log,
-            "at": clock.utcnow(),
+            "at": at or clock.utcnow(),
         }
         if connection.execute(self._statements.take, values).rowcount != 1:
             raise LostWorkflow(id=row.id, epoch=row.epoch)
@@ -254,11 +256,15 @@ class Journal:
         log: str,
         wake_ms: int | None = None,
         error: str | None = None,
+        at: datetime | None = None,
+        after: datetime | None = None,
     ) -> None:
         """Save a workflow's progress, if this conductor still owns it.
 
-        epoch: the ownership counter that `take_ownership` returned. Raises LostWorkflow if another conductor has taken
-        over.
+        epoch: the ownership counter that `take_ownership` returned.
+        at, after: the time of this write, and that of the previous one.
+
+        Raises LostWorkflow if another conductor has taken over, or if the database has lost the previous write.
         """
         values = {
             "b_id": workflow,
@@ -269,7 +275,8 @@ class Journal:
             "log": log,
             "wake_ms": wake_ms,
             "error": error,
-            "at": clock.utcnow(),
+            "at": at or clock.utcnow(),
+            "b_after": after,
         }
         if connection.execute(self._statements.write, values).rowcount != 1:
             raise LostWorkflow(id=workflow, epoch=epoch)

@@ -119,7 +119,7 @@ def _build_workflow_statements(dialect: str, tables: JournalTables, now: Any) ->
         .where(w.c.id == _bind("b_id"), w.c.epoch == _bind("b_epoch"))
         .values(owner=_bind("me"), epoch=_bind("epoch"), **state),
         "write": w.update()
-        .where(owned)
+        .where(owned, w.c.updated_at == sa.func.coalesce(_bind("b_after", w.c.updated_at.type), w.c.updated_at))
         .values(wake_at=now + _bind("wake_ms", sa.BigInteger), error=_bind("error", sa.Text), params=params, **state),
         "load": sa.select(*columns).where(w.c.id == _bind("b_id")),
         "unowned": sa.select(w.c.id).where(live, w.c.owner.is_(None)).limit(_bind("most", sa.Integer)),

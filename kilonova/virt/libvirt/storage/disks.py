@@ -80,7 +80,8 @@ def require_existing(host: Hypervisor, spec: GuestSpec, directory: GuestDirector
         backend = disk_backends.open_backend(host, directory, disk_backends.choose(host, spec, directory))
         for name, description in needed.items():
             if not backend.exists(name):
-                raise GuestAborted(reason=f"the server's {description} is missing; restore it, or rebuild the server")
+                advice = "an administrator must look for it on other hosts and in backups, before any rebuild"
+                raise GuestAborted(reason=f"the server's {description} is missing; {advice}")
 
 
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
