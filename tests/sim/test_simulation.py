@@ -16,7 +16,10 @@ from tests.sim.known_faults import FAULTS, HOST_FAILURE_FAULTS, RESTORE_FAULTS, 
 from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
 pytestmark = pytest.mark.integration
-RESTORE_SEEDS = []
+RESTORE_SEEDS = [
+    60, 80, 122, 144, 179, 191, 192, 198, 208, 249, 300, 301, 311, 312, 314, 419, 435, 481, 488, 502, 526, 590, 609,
+    638, 653, 674, 709, 730, 775, 784, 788, 935, 969, 973, 984,
+]  # fmt: skip
 """The seeds of `--restores` that have found a fault."""
 
 
@@ -105,8 +108,7 @@ def test_no_restore_harms_a_guest():
 
 
 def test_the_faults_that_restores_have_found_stay_fixed():
-    if RESTORE_SEEDS:
-        assert f"0 of {len(RESTORE_SEEDS)} seeds failed" in run("--restores", "--only", *RESTORE_SEEDS)
+    assert f"0 of {len(RESTORE_SEEDS)} seeds failed" in run("--restores", "--only", *RESTORE_SEEDS)
 
 
 def test_a_seed_of_restores_tells_the_same_story_after_other_seeds():

@@ -176,4 +176,4 @@ def has_lost_commit(journal: sql.Journal, workflow: str, epoch: int) -> bool:
     """Return whether this conductor's write to a workflow has failed although nobody else has taken the workflow."""
     with journal.database.read() as connection:
         row = journal.load(connection, workflow)
-    return row is not None and row.epoch <= epoch and row.state in journal_statements.LIVE
+    return row is None or (row.epoch <= epoch and row.state in journal_statements.LIVE)
