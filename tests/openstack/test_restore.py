@@ -18,7 +18,8 @@ def follow_manual(number, folder):
     """Run a block of the manual's section on MariaDB: the first one dumps the databases, the second restores them."""
     (folder / ".my.cnf").write_text((ETC / "mariadb.cnf").read_text())
     variables = (f"HOME={folder}", f"BACKUP={folder}", "PREFIX=kilonova_", "NAMES=api cell1 cell1_cell0 placement")
-    output("env", *variables, "sh", "-ec", control("call", "manual", "admin/backup", "MariaDB", str(number)))
+    commands = control("call", "eval", f'. "$SETUP/manual.sh" && manual admin/backup MariaDB {number}')
+    output("env", *variables, "sh", "-ec", commands)
 
 
 def boot_on(project, host, **fields):
