@@ -4,7 +4,8 @@ Each heartbeat has a number, and names the last one that the database has stored
 since then. A database that lacks either has lost commits, and the reply says so until the conductors have caught up.
 
 A command waits for the next reply unless the last one was good, and the command's stamp follows that of the server's
-last command. After a bad reply it is dropped. The conductor sends it again if it still applies.
+last command. After a bad reply it is dropped, as is one that has waited somewhere since before the restore. The
+conductor sends it again if it still applies.
 """
 
 from __future__ import annotations
@@ -12,12 +13,13 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable
+from datetime import datetime
 from typing import Final, NamedTuple
 
 from kilonova.agent.commands import CommandUnfinished
 from kilonova.bus.calls import HeartbeatReply
 from kilonova.bus.guest_commands import CommandId
-from kilonova.bus.saved_records import HostStamp, Stamp
+from kilonova.bus.saved_records import CLOCK_TOLERANCE, HostStamp, Stamp
 
 MAX_STAMPS: Final = 100
 """In one heartbeat. A database loses its last commits, so the newest stamps reveal a loss."""
@@ -48,6 +50,7 @@ class RecordChecks:
         self._lock, self._ask = threading.Lock(), ask
         self.stored, self.sent = stored, max(stored, epoch * _BEATS_PER_EPOCH)
         self._answered = self._outdated_at = 0  # numbers of heartbeats
+        self._restored_at: datetime | None = None
         self._unchecked = deque(unchecked, MAX_STAMPS)
         self._waiting: dict[str, int] = {}  # the last heartbeat before its arrival, by command
 
@@ -78,7 +81,7 @@ class RecordChecks:
         with self._lock:
             self._answered = beat.number
             if reply.outdated:
-                self._outdated_at = beat.number
+                self._outdated_at, self._restored_at = beat.number, reply.restored_at or self._restored_at
             if reply.stored:
                 self.stored, checked = beat.number, set(beat.stamps)
                 self._unchecked = deque((each for each in self._unchecked if each not in checked), MAX_STAMPS)
@@ -90,8 +93,9 @@ class RecordChecks:
         """
         with self._lock:
             arrival = self._waiting.get(ticket.id)
-            if arrival is not None and self._outdated_at > arrival:
-                del self._waiting[ticket.id]
+            is_old = ticket.stamp and self._restored_at and ticket.stamp.time < self._restored_at - CLOCK_TOLERANCE
+            if is_old or (arrival is not None and self._outdated_at > arrival):
+                self._waiting.pop(ticket.id, None)
                 raise CommandDropped
             if arrival is None and self._answered > self._outdated_at and _follows(ticket.stamp, last):
                 return

@@ -70,6 +70,7 @@ OPTIONAL: Final = {
             "AgentHeartbeat.stamps",
             "HeartbeatReply.stored",
             "HeartbeatReply.outdated",
+            "HeartbeatReply.restored_at",
         ),
         "Without it, this agent's heartbeats reveal no restore.",
     ),

@@ -178,7 +178,8 @@ class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
     disabled: the reported hosts whose compute service is disabled; None if the conductor did not check. It covers all
     the agent's hosts if the heartbeat set `ask`. evacuated: (server, host) of guests that must not run, because their
     servers were evacuated; only if the heartbeat set `ask`. stored: the heartbeat's number is stored, and its stamps
-    are checked. outdated: the records may be older than the agent's, which must drop commands.
+    are checked. outdated: the records may be older than the agent's, which must drop commands. restored_at: when the
+    last restore was noticed, only with `outdated`.
     """
 
     unknown: bool = False
@@ -188,6 +189,7 @@ class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
     evacuated: tuple[tuple[str, str], ...] = ()
     stored: bool = False
     outdated: bool = False
+    restored_at: datetime | None = None
 
 
 class SelectDestinations(msgspec.Struct, frozen=True):

@@ -6,11 +6,15 @@ host, without reading them, also after the guest has left. A `Stamp` says which 
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timedelta
+from typing import Final
 
 import msgspec
 
 from kilonova.bus.rpc_method import Call
+
+CLOCK_TOLERANCE: Final = timedelta(seconds=2)
+"""By how much the clocks of two conductors may differ, where their times are compared."""
 
 
 class Stamp(msgspec.Struct, frozen=True):

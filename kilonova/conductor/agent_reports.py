@@ -36,6 +36,7 @@ from kilonova.db.queries import (
     host_recoveries,
     hosts,
     migrations,
+    restores,
     servers,
 )
 from kilonova.db.queries.host_metrics import MeasuredNode
@@ -143,6 +144,9 @@ class AgentReports:
         if unknown and self._directory is not None:
             self._directory.clear_cache()
         reply = partial(HeartbeatReply, unknown, time=clock.utcnow(), stored=True, outdated=beat.unchecked)
+        if beat.unchecked:
+            with self._cell.read() as connection:
+                reply = partial(reply, restored_at=restores.get_restore_time(connection))
         if not message.ask:
             return reply()
         with self._cell.read() as connection:

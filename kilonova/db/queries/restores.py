@@ -39,7 +39,6 @@ _UNCHECK = agents.update().where(_THIS).values(unchecked=True)
 _CHECK = agents.update().where(_THIS).values(unchecked=False)
 _CHECK_AFTER = _CHECK.where(_A.restored_at == sa.bindparam("b_restored_at"))
 _CHECK_NEW = _CHECK.where(_A.restored_at.is_(None))
-_IS_UNCHECKED = sa.select(_A.unchecked).where(_THIS)
 
 
 class UncheckedAgent(NamedTuple):
@@ -138,9 +137,10 @@ def mark_unchecked(connection: Connection, agent: str) -> None:
     connection.execute(_UNCHECK, {"b_agent": agent})
 
 
-def is_unchecked(connection: Connection, agent: str) -> bool:
-    """Return whether the records have yet to catch up with an agent."""
-    return bool(connection.execute(_IS_UNCHECKED, {"b_agent": agent}).scalar())
+def get_restore_time(connection: Connection) -> datetime | None:
+    """Return when the last restore was noticed, if ever."""
+    restored_at: datetime | None = connection.execute(_SUMMARY).one()[0]
+    return restored_at
 
 
 def mark_checked(connection: Connection, agent: UncheckedAgent) -> None:

@@ -26,7 +26,7 @@ _DISOWN = (
     .where(_W.id == sa.bindparam("b_id"), _W.epoch < sa.bindparam("b_epoch"))
     .values(owner=None, epoch=sa.bindparam("b_new_epoch"))
 )
-_ACTIONS = sa.select(_A.instance_uuid, _A.action, _A.request_id).where(
+_ACTIONS = sa.select(_A.instance_uuid, _A.action, _A.request_id, _A.start_time).where(
     _A.instance_uuid.in_(_IDS), _A.request_id.in_(sa.bindparam("b_requests", expanding=True))
 )
 _TIME = sa.bindparam("b_time", type_=_A.finish_time.type)
@@ -51,6 +51,10 @@ _CLOSE_EVENTS = (
     .where(_E.action_id == sa.bindparam("b_id"), _E.finish_time.is_(None))
     .values(finish_time=_E.start_time, result="Success")
 )
+
+
+ActionKey = tuple[str, str, str]
+"""A server, the name of its instance action, and the request id."""
 
 
 class WorkflowProgress(NamedTuple):
@@ -98,14 +102,14 @@ def disown(connection: Connection, workflow: str, epoch: int) -> bool:
     return connection.execute(_DISOWN, {"b_id": workflow, "b_epoch": epoch, "b_new_epoch": epoch}).rowcount == 1
 
 
-def find_actions(connection: Connection, keys: Sequence[tuple[str, str, str]]) -> set[tuple[str, str, str]]:
-    """Return those of the instance actions that exist. keys: (server, action, request id)."""
-    found: set[tuple[str, str, str]] = set()
+def find_actions(connection: Connection, keys: Sequence[ActionKey]) -> dict[ActionKey, datetime]:
+    """Return the start of each of these instance actions that exists."""
+    found: dict[ActionKey, datetime] = {}
     for start in range(0, len(keys), 250):
         servers, _, requests = zip(*keys[start : start + 250], strict=True)
         rows = connection.execute(_ACTIONS, {"b_ids": list(servers), "b_requests": list(requests)})
-        found.update((row[0], row[1], row[2]) for row in rows)
-    return found.intersection(keys)
+        found |= {(row[0], row[1], row[2]): row[3] for row in rows}
+    return {key: found[key] for key in keys if key in found}
 
 
 def has_moved_on(connection: Connection, server: str, time: datetime) -> bool:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from enum import Enum
 from typing import Final
 
-from kilonova.bus.saved_records import HostStamp
+from kilonova.bus.saved_records import CLOCK_TOLERANCE, HostStamp
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
@@ -71,8 +71,8 @@ def classify(api: ApiContext, entries: Sequence[HostStamp]) -> dict[HostStamp, S
     standings: dict[HostStamp, Standing] = {}
     for cell in api.cells.list_all():
         own = [each for each in entries if each.server in found and found[each.server][0] is cell]
-        recorded = _find_recorded(cell, [each for each in own if each.stamp.workflow not in journal])
-        standings |= {each: _judge(cell, found[each.server][1], each, journal, recorded) for each in own}
+        recorded = _find_recorded(cell, own, journal)
+        standings |= {each: _judge(cell, found[each.server][1], each, journal, recorded[each]) for each in own}
     unknown = sorted({each.server for each in entries} - found.keys())
     deleted = find_deleted(api, unknown)
     return {each: Standing.KNOWN if each.server in deleted else Standing.UNRECORDED for each in entries} | standings
@@ -116,20 +116,31 @@ def _is_journaled(entry: HostStamp, journal: Mapping[str, WorkflowProgress]) -> 
     return row is not None and (row.log is None or get_position(row.step, row.log) >= entry.stamp.position)
 
 
-def _find_recorded(cell: Cell, entries: Sequence[HostStamp]) -> set[HostStamp]:
-    """Return the commands whose instance action has ended. An action can have several workflows, one after another."""
+def _find_recorded(
+    cell: Cell, entries: Sequence[HostStamp], journal: Mapping[str, WorkflowProgress]
+) -> dict[HostStamp, Standing | None]:
+    """Return the standing of each command by the journal and the instance actions; None if they lack it."""
     if not entries:
-        return set()
+        return {}
     keys = {each: (each.server, each.stamp.action, each.stamp.request) for each in entries}
     with cell.database.read() as connection:
-        existing = stamps.find_actions(connection, list(keys.values()))
+        starts = stamps.find_actions(connection, list(keys.values()))
         unfinished = stamps.list_unfinished(connection, sorted({each.server for each in entries}))
     running = {(row.subject, json.loads(row.context).get("request_id")) for row in unfinished}
-    return {each for each, key in keys.items() if key in existing and (key[0], key[2]) not in running}
+
+    def get_standing(entry: HostStamp) -> Standing | None:
+        stamp, start = entry.stamp, starts.get(keys[entry])
+        if stamp.action == "create" and start and start > stamp.time + CLOCK_TOLERANCE:
+            return Standing.DIVERGED  # a restored request has built the server again, with the same ids
+        has_ended = start is not None and (entry.server, stamp.request) not in running  # it can have several workflows
+        is_known = _is_journaled(entry, journal) if stamp.workflow in journal else has_ended
+        return Standing.KNOWN if is_known else None
+
+    return {each: get_standing(each) for each in entries}
 
 
 def _judge(
-    cell: Cell, server: Server, entry: HostStamp, journal: Mapping[str, WorkflowProgress], recorded: set[HostStamp]
+    cell: Cell, server: Server, entry: HostStamp, journal: Mapping[str, WorkflowProgress], recorded: Standing | None
 ) -> Standing:
     stamp, until = entry.stamp, server.system_metadata.get(FOLLOWED_UNTIL)
     if server.deleted or server.owner or not stamp.action or (until and stamp.time <= datetime.fromisoformat(until)):
@@ -142,7 +153,7 @@ def _judge(
         now = None if row is None or row.log is None else get_position(row.step, row.log)
         is_behind = now is not None and now[0] == position[0] and now <= stamp.position  # in the same attempt
         return Standing.NEWER if is_behind else Standing.DIVERGED
-    if _is_journaled(entry, journal) or entry in recorded:
-        return Standing.KNOWN
+    if recorded is not None:
+        return recorded
     with cell.database.read() as connection:
         return Standing.DIVERGED if stamps.has_moved_on(connection, server.uuid, stamp.time) else Standing.NEWER
