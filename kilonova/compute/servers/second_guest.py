@@ -21,6 +21,8 @@ from kilonova.sql.engine import Database
 
 _ALSO_START: Final = ("power-update-on", "rescue", "rebuild", "rebuild-volume", "resize")
 _SENDING: Final = ("preparing", "running", "running (post-copy)")
+_WAIT: Final = "Try again in a few minutes. An administrator finds the details in `kilonova reconcile --pending`."
+_EVACUATE: Final = "Wait for one of its two hosts, or have an administrator force both down and evacuate the server."
 _FOR_USERS: Final = "An administrator must start that host's agent, or force the host down if it is off."
 
 
@@ -57,7 +59,7 @@ def check(api: ApiContext, ctx: Context, row: Action, server: Server, cell: str)
         _check_move(api, ctx, row, server, move, own)
     for other in (host_evidence.ask(api, host, server.uuid) for host in others if host != server.host):
         if other.is_on or (other.has_guest and not own.has_guest and row.workflow != "evacuate"):
-            raise _refuse(ctx, row, server, "{} has its guest", other.host, is_silent=False)
+            raise _refuse(ctx, row, server, "{} has its guest", other.host, remedy=_WAIT)
         if other.silent:
             raise _refuse(ctx, row, server, "{} had its guest, and is silent", other.host)
 
@@ -79,17 +81,18 @@ def _check_move(
         if own.answered or destination.answered or (destination.off and row.workflow == "evacuate"):
             return
     elif destination.has_guest:
-        raise _refuse(ctx, row, server, "{} has its guest", destination.host, is_silent=False)
+        raise _refuse(ctx, row, server, "{} has its guest", destination.host, remedy=_WAIT)
     elif not destination.silent:
         return
-    raise _refuse(ctx, row, server, "its live migration to {} may have succeeded", destination.host)
+    reason = "its live migration to {} may have succeeded"
+    if destination.off:
+        raise _refuse(ctx, row, server, reason, destination.host, remedy=_EVACUATE)
+    raise _refuse(ctx, row, server, reason, destination.host)
 
 
-def _refuse(ctx: Context, row: Action, server: Server, reason: str, *hosts: str, is_silent: bool = True) -> Conflict:
-    if is_silent:
-        remedy = describe_way_out(hosts[0] if len(hosts) == 1 else "HOST") if ctx.is_admin else _FOR_USERS
-    else:
-        remedy = "Try again in a few minutes. An administrator finds the details in `kilonova status`."
+def _refuse(ctx: Context, row: Action, server: Server, reason: str, *hosts: str, remedy: str = "") -> Conflict:
+    """Return the error for an action. Without `remedy`, it says what to do about a silent host."""
+    remedy = remedy or (describe_way_out(hosts[0] if len(hosts) == 1 else "HOST") if ctx.is_admin else _FOR_USERS)
     names = f"host {format_list(hosts)}" if ctx.is_admin else "another host"
     return GuestMayBeElsewhere(action=row.action, server=server.uuid, reason=reason.format(names), remedy=remedy)
 

@@ -21,8 +21,8 @@ class DestinationDown(Conflict):
 
     code = "resize_destination_down"
     message = (
-        "The host that instance {server} was resized or migrated to is down. Wait until it is back. If it is lost, an"
-        " administrator can switch it off and force its compute service down; the resize can then be reverted."
+        "The host that instance {server} was resized or migrated to is down. Wait until it is back. If it is lost,"
+        " revert the resize, once an administrator has switched the host off and forced its compute service down."
     )
 
 

@@ -21,20 +21,26 @@ import msgspec
 from msgspec.structs import replace
 
 from kilonova.bus.calls import SelectDestinations, select_destinations
+from kilonova.cells.cell_databases import Cell
 from kilonova.clients.placement import ProviderNotFound
+from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
-from kilonova.conductor.reconcilers.single_checks import report_failure
+from kilonova.conductor.reconcilers.single_checks import isolate, report_failure
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import Server
-from kilonova.db.queries import build_requests, reconciliation
+from kilonova.core.server_location import Location
+from kilonova.db.queries import build_requests, migrations, reconciliation
 from kilonova.db.queries import leak_evidence as evidence_queries
+from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.reconciliation import IdleServerRow
+from kilonova.workflows.moves.allocations import assign
 
 LOG = logging.getLogger(__name__)
 
@@ -48,6 +54,7 @@ ProviderAllocations = dict[str, dict[str, Any]]
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield a problem to repair for each allocation without a server, and each server without allocations."""
     for cell in api.cells:
+        yield from _find_unclaimed_originals(api, cell)
         after = 0
         while True:
             with cell.database.read() as connection:
@@ -71,6 +78,35 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
                     yield Finding(f"resized {server.uuid}", text, partial(_claim, api, server.uuid))
             if state.pause(0):
                 return
+
+
+def _find_unclaimed_originals(api: ApiContext, cell: Cell) -> Iterator[Finding]:
+    """Yield a repair for each unconfirmed resize that holds no room on its source, which a revert needs."""
+    with cell.database.read() as connection:
+        resizes = [row for row in migrations.list_unfinished(connection) if row.status == "finished" and row.revert]
+    for row in resizes:
+        yield from isolate(f"Migration {row.uuid}", _check_original(api, cell, row))
+
+
+def _check_original(api: ApiContext, cell: Cell, migration: Migration) -> Iterator[Finding]:
+    source = msgspec.convert(migration.revert, Move).destination
+    if source is None or source.compute_id in api.placement.get_allocations(migration.uuid)["allocations"]:
+        return
+    if hosts.get_node(api, source.host or "") is not None and find_idle_servers(api, [migration.instance_uuid]):
+        text = f"Migration {migration.uuid} held nothing of its source {source.host} in Placement; it is claimed"
+        yield Finding(f"unclaimed {migration.uuid}", text, partial(_claim_original, api, cell, migration, source))
+
+
+def _claim_original(api: ApiContext, cell: Cell, migration: Migration, source: Location) -> bool:
+    server, spec = _load_spec(api, migration.instance_uuid)
+    with cell.database.read() as connection:
+        if server is None or spec is None or migrations.get(connection, migration.uuid) != migration:
+            return False
+    amounts = source.allocations
+    if source.compute_id not in amounts:  # the resize began before its server's allocation was corrected
+        amounts = {str(source.compute_id): dict(api.resources_of(replace(spec, flavor=source.flavor)))}
+    assign(api, server, {migration.uuid: amounts})
+    return True
 
 
 def _has_other_size(api: ApiContext, server: IdleServerRow, allocation: dict[str, Any] | None) -> bool:

@@ -25,7 +25,7 @@ def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
         place = f"was shelved from host {stray.host}" if stray.offloaded else f"has a guest on host {stray.host}"
         text = (
             f"Server {uuid} ({stray.display_name}) of project {stray.project_id} is in no database, but {place}."
-            " Repair: make it a server again, with `kilonova reconcile newer_guests --apply-all`"
+            " Repair: make it a server again"
         )
         yield Finding(f"newer {uuid}", text, partial(_adopt, api, uuid), grace=0, hold=NEWER_THAN_BACKUP)
 

@@ -17,20 +17,21 @@ from functools import partial
 from typing import Any
 
 from kilonova.cells.cell_databases import Cell
+from kilonova.compute import host_evidence
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.network import network_info
 from kilonova.compute.servers.network.interfaces import ATTACHMENT_PROFILE_KEY
-from kilonova.compute.servers.network.port_binding import MIGRATING_TO, sync_bindings, unbind
+from kilonova.compute.servers.network.port_binding import MIGRATING_TO, bind, sync_bindings, unbind
 from kilonova.compute.servers.network.port_ownership import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding, apply_objection
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed
 from kilonova.conductor.reconcilers.single_checks import isolate
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
-from kilonova.core import ids
+from kilonova.core import ids, states
 from kilonova.db.queries import reconciliation, servers
 from kilonova.db.queries.reconciliation import ServerPortsRow, ServerStateRow
-from kilonova.workflows.evidence import removals
+from kilonova.workflows.evidence import history, removals
 from kilonova.workflows.moves.sync_services import bind_ports
 
 _HOST_BATCH = 100  # hosts whose ports are compared in one batch
@@ -77,7 +78,10 @@ def _find_missing_ports(api: ApiContext, cell: Cell, server: ServerPortsRow, mis
     """Yield a repair for each interface of a server whose port is missing, on another host or marked migrating."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
-        if port not in listed:
+        if port not in listed and _is_freed_in_use(api, server, port):
+            text = f"The guest of server {server.uuid} has port {port}, which is free. Repair: attach it again"
+            yield Finding(f"freed {server.uuid} {port}", text, partial(_attach_again, api, cell, server.uuid, port))
+        elif port not in listed:
             text = (
                 f"The network service does not list port {port} for server {server.uuid}. Repair: remove the interface"
             )
@@ -89,6 +93,25 @@ def _find_missing_ports(api: ApiContext, cell: Cell, server: ServerPortsRow, mis
             text = f"Port {port} of server {server.uuid} is still prepared on {destination}. Repair: remove it there"
             finding = Finding(f"migration {port} {destination}", text, partial(_rebind, api, cell, server.uuid, port))
             yield apply_objection(finding, removals.check_release(api, server.uuid, destination))
+
+
+def _is_free(api: ApiContext, port: str) -> bool:
+    return [row["device_id"] for row in api.network.list_ports(id=port, fields=_FIELDS)] == [""]
+
+
+def _is_freed_in_use(api: ApiContext, server: ServerPortsRow, port: str) -> bool:
+    """Return whether a guest has a port that belongs to nobody, as after a restore of the network service."""
+    guest = host_evidence.ask(api, server.host, server.uuid).guest if _is_free(api, port) else None
+    return guest is not None and port in (guest.ports or ())
+
+
+def _attach_again(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
+    server = servers.get(cell.database, uuid)
+    if server is None or uuid not in find_idle_servers(api, [uuid]) or not _is_free(api, port):
+        return False
+    for vif in (vif for vif in server.network_info if vif["id"] == port):
+        bind(api, server, port, {"network": vif["network"]})
+    return _rebind(api, cell, uuid, port)
 
 
 def _build_rebinding(api: ApiContext, cell: Cell, server: ServerPortsRow, port: str, host: str) -> Finding:
@@ -138,14 +161,24 @@ def _find_unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Findi
     used = {vif["id"] for server in rows if not server.deleted for vif in server.network_info}
     created = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
     mapped = leak_evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
+    offloaded = {server.uuid for server in rows if server.vm_state == states.SHELVED_OFFLOADED and not server.deleted}
     for port in ports:
-        if (uuid := _get_server_uuid(port)) in idle and port["id"] not in used:
+        if (uuid := _get_server_uuid(port)) in offloaded and port["id"] in used:
+            yield _build_unbinding(api, port, uuid)
+        elif uuid in idle and port["id"] not in used:
             ours = SERVER_PROFILE_KEY in _get_profile(port) or port["id"] in created
             if ours or idle[uuid] is not None or uuid in mapped:
                 yield _build_removal(api, port, idle[uuid], ours=ours)
             elif port["device_owner"].startswith("compute:"):  # routers and trunks have ports on compute hosts too
                 text = f"Port {port['id']} is bound to host {port['binding:host_id']} for the unknown server {uuid}"
                 yield Finding(f"foreign {port['id']}", text, None)
+
+
+def _build_unbinding(api: ApiContext, port: Port, uuid: str) -> Finding:
+    host, (cell, _) = port["binding:host_id"], history.find_servers(api, [uuid])[uuid]
+    text = f"Port {port['id']} of the offloaded server {uuid} is bound to {host}. Repair: bind it to no host"
+    finding = Finding(f"binding {port['id']}", text, partial(_rebind, api, cell, uuid, port["id"]))
+    return apply_objection(finding, removals.check_release(api, uuid, host))
 
 
 def _build_removal(api: ApiContext, port: Port, server: ServerStateRow | None, *, ours: bool) -> Finding:

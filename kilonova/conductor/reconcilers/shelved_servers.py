@@ -58,12 +58,19 @@ def _check_image(api: ApiContext, cell: Cell, server: Server, done: Callable[[],
         done()
         return True
 
-    with suppress(ImageNotFound):
-        if image and not api.images.show(image).get("protected"):
-            text = f"The image {image} with the root disk of shelved server {server.uuid} is protected from deletion"
-            yield Finding(f"protect {image}", text, protect, 0, routine=True)
+    subject = f"The image {image} with the root disk of shelved server {server.uuid}"
+    try:
+        is_protected = not image or api.images.show(image).get("protected")
+    except ImageNotFound:
+        if server.host is None:
+            text = f"{subject} is missing. If the image service was restored, its store may still have the data"
+            yield Finding(f"missing {image}", text, None)
             return
-    done()
+        is_protected = True
+    if is_protected:
+        done()
+    else:
+        yield Finding(f"protect {image}", f"{subject} is protected from deletion", protect, 0, routine=True)
 
 
 def _find_offloads(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:

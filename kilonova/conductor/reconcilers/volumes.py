@@ -90,7 +90,8 @@ def _check_attachment(
     if server is None and not is_mapped and not api.settings.only_compute_service:
         yield from _check_unknown_server(api, state, row)
     elif not is_known:
-        yield _build_removal(api, row, server)
+        if (finding := _build_removal(api, row, server)).repair or not _is_recorded(api, row):
+            yield finding  # otherwise `_check_block_devices` gives its block device an attachment first
     elif (
         row["status"] in _INCOMPLETE_STATUSES
         and server is not None
@@ -99,6 +100,11 @@ def _check_attachment(
     ):
         text = f"Server {row['instance']} has volume {row['volume_id']}, whose attachment was not completed; it is now"
         yield Finding(f"half {row['id']}", text, partial(repairs.complete, api, row))
+
+
+def _is_recorded(api: ApiContext, attachment: Doc) -> bool:
+    users = (block_devices.list_servers_with_volume(cell.database, attachment["volume_id"]) for cell in api.cells)
+    return any(attachment["instance"] in uuids for uuids in users)
 
 
 def _is_usable(api: ApiContext, attachment: Doc) -> bool:

@@ -139,7 +139,7 @@ def _describe(before: Server | None, after: Server | None) -> str:
         for name in ("attachments", "network_info")
     )
     changes = {
-        "another host": before.host != after.host,
+        "another host" if after.host else "left its host": before.host != after.host,
         f"the flavor {after.flavor['name']}": before.flavor["flavorid"] != after.flavor["flavorid"],
         "other volumes": volumes[0] != volumes[1],
         "other ports": ports[0] != ports[1],

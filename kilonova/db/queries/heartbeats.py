@@ -21,7 +21,7 @@ _RENEW = (
 _HEARTBEAT = _RENEW.where(
     agents.c.epoch == sa.bindparam("seen"), agents.c.beat >= sa.bindparam("stored"), agents.c.unchecked == sa.false()
 )
-_AGENT = sa.select(agents).where(agents.c.id == sa.bindparam("agent")).with_for_update()
+_AGENT = sa.select(agents).where(agents.c.id == sa.bindparam("agent"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,13 +55,15 @@ def record_heartbeat(
     with db.write() as connection:
         if not knows_more and connection.execute(_HEARTBEAT, values | {"stored": stored}).rowcount:
             return HeartbeatResult(True)
-        if (before := connection.execute(_AGENT, {"agent": agent}).first()) is None:
-            return HeartbeatResult(False)
-        if before.epoch > epoch:
-            raise AgentSuperseded(agent=agent, epoch=before.epoch)
-        connection.execute(_RENEW, values)
-        is_behind = (knows_more or before.beat < stored) and not before.unchecked
-        is_new = before.report_count == 0  # the host may have been Nova's, or in another cloud
+        before = connection.execute(_AGENT, {"agent": agent}).first()
+    if before is None:
+        return HeartbeatResult(False)
+    if before.epoch > epoch:
+        raise AgentSuperseded(agent=agent, epoch=before.epoch)
+    is_behind = (knows_more or before.beat < stored) and not before.unchecked
+    is_new = before.report_count == 0  # the host may have been Nova's, or in another cloud
+    with db.write() as connection:  # all rows first, or two agents that reveal a restore would deadlock
         if is_behind:
             restores.mark_unchecked(connection, agent) if is_new else restores.flag_restore(connection)
+        connection.execute(_RENEW, values)
     return HeartbeatResult(True, before.epoch < epoch, is_behind or bool(before.unchecked), is_behind and not is_new)

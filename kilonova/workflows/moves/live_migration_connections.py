@@ -6,7 +6,8 @@ network traffic follows the guest without help from a conductor. Each volume get
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -116,8 +117,20 @@ def activate(api: ApiContext, run: MoveRun) -> None:
     """Activate the ports' bindings on the destination, which redirects their traffic."""
     _sync_if_lease_lost(api, run)
     for vif in run.state.vifs:
-        with suppress(PortNotFound):
+        with _skipping_lost_port(api, run.subject, vif["id"]):
             api.network.activate_binding(vif["id"], get_destination_host(run) or "")
+
+
+@contextmanager
+def _skipping_lost_port(api: ApiContext, server: str, port: str) -> Iterator[None]:
+    """Ignore the errors about the bindings of a port that is deleted, or that is no longer the server's."""
+    try:
+        yield
+    except PortNotFound:
+        pass
+    except Invalid:
+        if api.network.list_ports(id=port, device_id=server):
+            raise
 
 
 def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
@@ -134,7 +147,7 @@ def _sync_ports(api: ApiContext, server: Server) -> None:
 
 def _sync_bindings(api: ApiContext, server: Server) -> None:
     for vif in server.network_info:
-        with suppress(PortNotFound):
+        with _skipping_lost_port(api, server.uuid, vif["id"]):
             port_binding.sync_bindings(api, server, vif["id"])
 
 

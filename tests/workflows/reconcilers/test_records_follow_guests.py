@@ -9,6 +9,7 @@ from kilonova.agent.record_keeper import RecordKeeper
 from kilonova.api.scheduler.cloud_overview import describe_workflow
 from kilonova.cmd.support.deployment_status import list_problems
 from kilonova.compute import cloud_status, host_evidence
+from kilonova.compute.servers import shelved_images
 from kilonova.compute.servers.lookup import find
 from kilonova.compute.servers.second_guest import GuestMayBeElsewhere
 from kilonova.conductor.reconciler_loop import RECONCILERS
@@ -22,7 +23,18 @@ from tests.workflows.invariants import assert_stable, attachments, get_server, g
 from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, set_enabled
 from tests.workflows.move_requests import after
 from tests.workflows.repairs import pending, reconcile_for_five_minutes, reconcile_manually
-from tests.workflows.scenarios import attach, boot, booted, from_volume, remove, request_action, run_for, volume
+from tests.workflows.scenarios import (
+    attach,
+    attach_interface,
+    boot,
+    booted,
+    from_volume,
+    port,
+    remove,
+    request_action,
+    run_for,
+    volume,
+)
 
 OWN = ("api", "cell1", "placement")
 SUBSETS = pytest.mark.parametrize("names", [OWN, ("cell1",), (*OWN, "network", "volumes")], ids="+".join)
@@ -196,3 +208,47 @@ def test_a_conductor_notices_that_a_workflow_which_it_has_ended_is_unfinished_ag
         assert restores.read(connection, 60).restored_at is not None
     settle(cloud)
     assert (assert_stable(cloud)[uuid].vm_state, list_running(cloud)) == (states.RESIZED, running)
+
+
+@pytest.mark.parametrize("moves_first", [False, True])
+def test_a_port_that_was_free_in_the_backup_is_attached_again(cloud, moves_first):
+    (uuid,), own = booted(cloud), port(cloud)
+    save(cloud, "old")
+    attach_interface(cloud, uuid, own)
+    cloud.run()
+    restore(cloud, "old", ["network"])
+    if moves_first:
+        begun = cloud.clock.seconds
+        migrate_live(cloud, uuid)
+        cloud.run()
+        assert cloud.clock.seconds < begun + 60
+    settle(cloud)
+    host = assert_stable(cloud)[uuid].host
+    assert ports(cloud)[own] == (uuid, host)
+
+
+def test_an_offloaded_server_loses_the_binding_of_the_backup_and_its_missing_image_is_reported(cloud):
+    (uuid,) = booted(cloud)
+    save(cloud, "old")
+    server = after(cloud, uuid, move_requests.shelve)
+    if server.host:
+        server = after(cloud, uuid, move_requests.offload)
+    restore(cloud, "old", (*OWN, "network"))
+    settle(cloud)
+    assert (assert_stable(cloud)[uuid].vm_state, pending(cloud, "shelved_servers")) == (states.SHELVED_OFFLOADED, [])
+    assert ["left its host" in text for text in list_corrections(cloud, uuid)] == [True]
+    shelved_images.delete(cloud.api.images, server.system_metadata["shelved_image_id"])
+    assert ["is missing" in finding.text for finding in pending(cloud, "shelved_servers")] == [True]
+
+
+@pytest.mark.parametrize("begins_late", [False, True])
+def test_an_unconfirmed_resize_holds_the_room_on_its_source_again(cloud, begins_late):
+    (uuid,) = booted(cloud)
+    save(cloud, "old")
+    after(cloud, uuid, migrate_live if begins_late else move_requests.resize)
+    restore(cloud, "old", OWN)
+    cloud.run()
+    if begins_late:
+        move_requests.resize(cloud, uuid)
+    settle(cloud)
+    assert assert_stable(cloud)[uuid].vm_state == states.RESIZED
