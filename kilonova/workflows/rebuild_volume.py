@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
 from kilonova.compute.servers.rebuild import RebuildParams
@@ -195,7 +196,10 @@ def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
     if servers.get(api.cells.database(run.database), run.subject) is None:
         return Done()
     volume = _get_root_device(api, run).volume_id or ""
-    status = api.volumes.show(None, volume)["status"]
+    try:
+        status = api.volumes.show(None, volume)["status"]
+    except VolumeNotFound:  # a reconciler reports it
+        return Done()
     if status == "downloading" and run.elapsed < _MAX_REIMAGE_WAIT_S:
         return Parked((), min(_POLL_S, 0.05 + run.elapsed / 2))
     if status in ("downloading", "error"):

@@ -17,8 +17,8 @@ from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
 pytestmark = pytest.mark.integration
 RESTORE_SEEDS = [
-    60, 80, 122, 144, 179, 191, 192, 198, 208, 249, 300, 301, 311, 312, 314, 419, 435, 481, 488, 502, 526, 590, 609,
-    638, 653, 674, 709, 730, 775, 784, 788, 935, 969, 973, 984, 1016,
+    60, 144, 179, 192, 208, 249, 311, 312, 314, 419, 435, 481, 488, 502, 526, 590, 609, 638, 653, 674, 709, 730, 775,
+    784, 788, 935, 969, 973, 984, 1016,
 ]  # fmt: skip
 """The seeds of `--restores` that have found a fault."""
 

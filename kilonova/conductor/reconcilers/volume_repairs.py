@@ -103,13 +103,19 @@ def _find_idle_device(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> 
 
 
 def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) -> bool:
-    shown = api.volumes.show(None, device.volume_id or "")["attachments"]
-    if own := [
-        row["attachment_id"] for row in shown if (row["server_id"], row.get("host_name")) == (server.uuid, server.host)
-    ]:
+    volume, owner = device.volume_id or "", _get_owner_context(server)
+    listed = list_attachments(api, volume, server.uuid)
+    for row in listed:
+        if row["status"] == "attaching":  # only a complete attachment shows its host, and allows another
+            api.volumes.complete_attachment(None, row["id"])
+    shown = [row for row in api.volumes.show(None, volume)["attachments"] if row["server_id"] == server.uuid]
+    if own := [row["attachment_id"] for row in shown if row.get("host_name") == server.host]:
         attachment = api.volumes.show_attachment(None, own[0])
-    else:  # a complete one of another host is deleted later, if that host has no guest
-        attachment = _connect(api, server, device)
+    else:  # that of another host is deleted later, if that host has no guest
+        if reserved := [row["id"] for row in listed if row["status"] == "reserved"]:
+            attachment = disks.connect(api, owner, server, reserved[0], device.device_name)
+        else:
+            attachment = disks.attach(api, owner, server, volume, device.device_name, may_exist=False)
         api.volumes.complete_attachment(None, attachment["id"])
     with cell.database.write() as connection:
         block_devices.update(
@@ -119,18 +125,6 @@ def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) ->
             connection_info=disks.dump_connection_info(attachment),
         )
     return True
-
-
-def _connect(api: ApiContext, server: Server, device: BlockDevice) -> Doc:
-    """Connect an incomplete attachment to the server's host, since it would block a new one, or else create one."""
-    volume, owner = device.volume_id or "", _get_owner_context(server)
-    for row in list_attachments(api, volume, server.uuid):
-        if row["status"] != "attached":
-            try:
-                return disks.connect(api, owner, server, row["id"], device.device_name)
-            except Conflict:  # it is connected already, beside a complete one
-                api.volumes.delete_attachment(None, row["id"])
-    return disks.attach(api, owner, server, volume, device.device_name, may_exist=False)
 
 
 def remove_lost(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:

@@ -9,7 +9,7 @@ from kilonova.sql.sqlite_backup import copy_together
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.engine import step_runner
 from tests.support.cloud import NO_LEFTOVERS, start_cloud
-from tests.support.resources import act, boot, create, delete, server_gone, wait_for_status
+from tests.support.resources import act, boot, create, server_gone, wait_for_status
 from tests.support.waiting import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.integration
@@ -45,7 +45,7 @@ def restore(state):
     (state.parent / "backup").rename(state / "databases")
 
 
-def test_a_build_ends_whose_server_was_deleted_after_the_backup(tmp_path, hold):
+def test_a_server_that_was_deleted_after_the_backup_of_its_build_is_deleted_again(tmp_path, hold):
     state = tmp_path / "state"
     spawning, spawn = hold(SimulatedDriver, "start")
     ending, end = hold(step_runner, "_commit_done", lambda _services, run, *_: run.name == "build")
@@ -60,9 +60,8 @@ def test_a_build_ends_whose_server_was_deleted_after_the_backup(tmp_path, hold):
         server_gone(before.demo, server)
     restore(state)
     with start_cloud(state, config=SLOW) as after:
-        assert "restored" in wait_for_status(after.demo, server, "ERROR")["fault"]["message"]
-        assert after.left() == NO_LEFTOVERS
-        delete(after.demo, server)
+        server_gone(after.demo, server)
+        wait_until(lambda: after.left() == NO_LEFTOVERS)
 
 
 def test_a_reboot_ends_that_a_hard_reboot_has_overridden_after_the_backup(tmp_path, hold):

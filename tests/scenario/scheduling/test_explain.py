@@ -16,6 +16,7 @@ from tests.scenario.scheduler_commands import SERVICE, Command, command, wait_fo
 from tests.support.cloud import NO_LEFTOVERS, RunningCloud, cloud_fixture
 from tests.support.compute_client import BASE
 from tests.support.resources import boot, create, delete, flavor, wait_for_status
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow(sample=8)
 __all__ = ["command"]  # fixtures
@@ -124,6 +125,10 @@ def test_no_valid_host_names_the_filter_to_those_who_may_know(here: RunningCloud
 
 
 def test_a_cloud_that_is_full_says_what_runs_out(here: RunningCloud, command: Command) -> None:
+    def list_used():  # as the hosts have last reported it, perhaps with the servers of earlier tests
+        return {row["memory_mb_used"] for row in here.admin.at("2.1").get("/os-hypervisors/detail")["hypervisors"]}
+
+    wait_until(lambda: list_used() == {512})
     large = flavor(here.demo, "m1.large")
     server = create(here.demo.at("2.37"), networks="none", flavorRef=large)
     wait_for_status(here.demo, server, "ERROR")
