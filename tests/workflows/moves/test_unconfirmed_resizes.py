@@ -92,7 +92,7 @@ def test_a_server_returns_to_its_original_when_the_destination_is_lost(cloud, lo
     before, now = resized(cloud)
     lose(cloud, lost, now)
     reset(cloud, now.uuid, state)
-    with pytest.raises(DestinationDown, match="force its compute service down"):
+    with pytest.raises(DestinationDown, match="forced its compute service down"):
         revert(cloud, now.uuid)
     force_down(cloud, now.host)
     reconcile(cloud)
